@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use futures_util::StreamExt;
+use futures_util::future::{BoxFuture, LocalBoxFuture};
 use futures_util::stream::FuturesUnordered;
 use goatq_protocol::Uuid;
 use goatq_protocol::message::add_raft_voter::Listener;
@@ -150,8 +151,8 @@ impl LogDir {
 
 impl Admin {
     /// Describes all brokers, including fenced ones.
-    pub async fn cluster(&self) -> Result<Cluster> {
-        self.retrying(|| self.try_cluster()).await
+    pub fn cluster(&self) -> BoxFuture<'_, Result<Cluster>> {
+        Box::pin(async move { self.retrying(|| self.try_cluster()).await })
     }
 
     /// Like [`Admin::cluster`], without retries.
@@ -173,23 +174,25 @@ impl Admin {
     }
 
     /// Describes the quorum. One broker may be cut off from it, so only all of them together can deny a majority.
-    pub async fn quorum(&self) -> Result<Quorum> {
-        let targets = [Target::Any].into_iter().chain(self.known_brokers().into_iter().map(Target::Broker));
-        let mut views: FuturesUnordered<_> = targets
-            .map(|target| async move { (target, timeout(QUORUM_TIMEOUT, self.quorum_at(target)).await) })
-            .collect();
-        let unknown =
-            DescribeQuorumPartition { leader_id: -1, leader_epoch: -1, high_watermark: -1, ..Default::default() };
-        let mut newest = Quorum::new(&unknown);
-        while let Some(view) = views.next().await {
-            match view {
-                (_, Ok(Ok(quorum))) if quorum.has_majority => return Ok(quorum),
-                (_, Ok(Ok(quorum))) if quorum.epoch > newest.epoch => newest = quorum,
-                (Target::Any, Ok(Err(error))) if !error.is_transient() => return Err(error),
-                _ => {}
+    pub fn quorum(&self) -> LocalBoxFuture<'_, Result<Quorum>> {
+        Box::pin(async move {
+            let targets = [Target::Any].into_iter().chain(self.known_brokers().into_iter().map(Target::Broker));
+            let mut views: FuturesUnordered<_> = targets
+                .map(|target| async move { (target, timeout(QUORUM_TIMEOUT, self.quorum_at(target)).await) })
+                .collect();
+            let unknown =
+                DescribeQuorumPartition { leader_id: -1, leader_epoch: -1, high_watermark: -1, ..Default::default() };
+            let mut newest = Quorum::new(&unknown);
+            while let Some(view) = views.next().await {
+                match view {
+                    (_, Ok(Ok(quorum))) if quorum.has_majority => return Ok(quorum),
+                    (_, Ok(Ok(quorum))) if quorum.epoch > newest.epoch => newest = quorum,
+                    (Target::Any, Ok(Err(error))) if !error.is_transient() => return Err(error),
+                    _ => {}
+                }
             }
-        }
-        Ok(newest)
+            Ok(newest)
+        })
     }
 
     async fn quorum_at(&self, target: Target) -> Result<Quorum> {
@@ -236,8 +239,10 @@ impl Admin {
     }
 
     /// Describes the log directories of the brokers that respond.
-    pub async fn log_dirs(&self, with_replicas: bool) -> Result<Vec<LogDir>> {
-        self.query_log_dirs(DescribeLogDirsRequest { topics: (!with_replicas).then(Vec::new) }).await
+    pub fn log_dirs(&self, with_replicas: bool) -> LocalBoxFuture<'_, Result<Vec<LogDir>>> {
+        Box::pin(async move {
+            self.query_log_dirs(DescribeLogDirsRequest { topics: (!with_replicas).then(Vec::new) }).await
+        })
     }
 
     pub(crate) async fn query_log_dirs(&self, request: DescribeLogDirsRequest) -> Result<Vec<LogDir>> {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytestring::ByteString;
+use futures_util::future::LocalBoxFuture;
 use goatq_protocol::message::describe_configs::{DescribeConfigsResource, DescribeConfigsResult};
 use goatq_protocol::message::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
 use goatq_protocol::message::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
@@ -107,9 +108,11 @@ fn operations(changes: &BTreeMap<String, Option<String>>) -> Vec<AlterableConfig
 }
 
 impl Admin {
-    pub async fn configs(&self, resource: &Resource) -> Result<Vec<ConfigEntry>> {
-        let request = describe_request(std::slice::from_ref(resource), &[]);
-        self.call(resource.target(), &request, 4, |response| entries(&single(response.results)?)).await
+    pub fn configs<'a>(&'a self, resource: &'a Resource) -> LocalBoxFuture<'a, Result<Vec<ConfigEntry>>> {
+        Box::pin(async move {
+            let request = describe_request(std::slice::from_ref(resource), &[]);
+            self.call(resource.target(), &request, 4, |response| entries(&single(response.results)?)).await
+        })
     }
 
     /// Returns the configs of each topic that the user may describe.

@@ -11,6 +11,7 @@ mod tiering;
 use std::fmt::Display;
 use std::time::Duration;
 
+use futures_util::future::LocalBoxFuture;
 use goatq_config::schemas;
 use goatq_controller::balance::LEADER_RACK;
 use goatq_controller::format::Gate;
@@ -124,52 +125,57 @@ impl Admin {
     }
 
     /// Also returns lines about the scrubber and passwords that are no risks.
-    pub async fn doctor_with_notes(&self) -> Result<(Vec<Finding>, Vec<String>)> {
-        let (survey, topics) = (self.survey().await?, self.topics(None).await?);
-        let (cluster, serving) = (&survey.cluster, survey.serving());
-        let scrub_status = ScrubRequest::new(Operation::Status);
-        let (faults, configs, transactions, certificates, mirrors, tiering, mut scrubbers, moves) = tokio::join!(
-            self.faults(&survey),
-            attempt("topic-configs", self.check_topic_configs(cluster, &topics)),
-            attempt("transactions", self.check_transactions(&survey)),
-            self.check_certificates(&serving),
-            attempt("mirrors", self.check_mirrors()),
-            attempt(tiering::CHECK, self.check_tiering(&serving)),
-            self.scrub_each(&serving, &scrub_status),
-            self.reassignments()
-        );
-        let mut findings = faults.now;
-        findings.extend(faults.low_space);
-        findings.extend(survey.quorum.iter().filter_map(|quorum| nodes::few_voters(quorum, cluster)));
-        findings.extend(replication::partitions(&topics, &moves.unwrap_or_default()));
-        findings.extend(replication::factors(cluster, &topics));
-        findings.extend(replication::racks(cluster, &topics));
-        findings.extend([configs, transactions, certificates, mirrors, tiering].into_iter().flatten());
-        for id in integrity::replica_holders(&topics) {
-            let silent = || Err(AdminError::new(ErrorKind::Unreachable, "it is fenced or does not respond"));
-            scrubbers.entry(id).or_insert_with(silent);
-        }
-        findings.extend(integrity::findings(&scrubbers));
-        findings.extend(integrity::schedules(&scrubbers));
-        findings.extend(integrity::revivals(&scrubbers));
-        findings.extend(self.check_retention(&serving).await);
-        findings.extend(passwords::finding(&survey));
-        findings.sort_by_key(|finding| finding.severity);
-        let notes = integrity::activity(&scrubbers).into_iter().chain(integrity::notes(&scrubbers, &topics));
-        Ok((findings, notes.chain(passwords::note(&survey)).collect()))
+    pub fn doctor_with_notes(&self) -> LocalBoxFuture<'_, Result<(Vec<Finding>, Vec<String>)>> {
+        Box::pin(async move {
+            let (survey, topics) = (self.survey().await?, self.topics(None).await?);
+            let (cluster, serving) = (&survey.cluster, survey.serving());
+            let scrub_status = ScrubRequest::new(Operation::Status);
+            let (faults, configs, transactions, certificates, mirrors, tiering, mut scrubbers, moves) = tokio::join!(
+                self.faults(&survey),
+                attempt("topic-configs", self.check_topic_configs(cluster, &topics)),
+                attempt("transactions", self.check_transactions(&survey)),
+                self.check_certificates(&serving),
+                attempt("mirrors", self.check_mirrors()),
+                attempt(tiering::CHECK, self.check_tiering(&serving)),
+                self.scrub_each(&serving, &scrub_status),
+                self.reassignments()
+            );
+            let mut findings = faults.now;
+            findings.extend(faults.low_space);
+            findings.extend(survey.quorum.iter().filter_map(|quorum| nodes::few_voters(quorum, cluster)));
+            findings.extend(replication::partitions(&topics, &moves.unwrap_or_default()));
+            findings.extend(replication::factors(cluster, &topics));
+            findings.extend(replication::racks(cluster, &topics));
+            findings.extend([configs, transactions, certificates, mirrors, tiering].into_iter().flatten());
+            for id in integrity::replica_holders(&topics) {
+                let silent = || Err(AdminError::new(ErrorKind::Unreachable, "it is fenced or does not respond"));
+                scrubbers.entry(id).or_insert_with(silent);
+            }
+            findings.extend(integrity::findings(&scrubbers));
+            findings.extend(integrity::schedules(&scrubbers));
+            findings.extend(integrity::revivals(&scrubbers));
+            findings.extend(self.check_retention(&serving).await);
+            findings.extend(passwords::finding(&survey));
+            findings.sort_by_key(|finding| finding.severity);
+            let notes = integrity::activity(&scrubbers).into_iter().chain(integrity::notes(&scrubbers, &topics));
+            Ok((findings, notes.chain(passwords::note(&survey)).collect()))
+        })
     }
 
     /// Finds what is wrong with the nodes themselves.
-    pub async fn faults(&self, survey: &Survey) -> Faults {
-        let (mut urgent, low_space): (Vec<_>, Vec<_>) =
-            self.check_disks(&survey.serving()).await.into_iter().partition(|it| it.severity != Severity::Warning);
-        let mut now = or_skipped("quorum", survey.quorum.clone().map(|quorum| Vec::from_iter(nodes::quorum(&quorum))));
-        now.extend(reports::problems(survey, &urgent));
-        now.extend(reports::brokers(survey));
-        // The check of the disks reports a user who may not read configs.
-        now.extend(nodes::maintenance(&self.in_maintenance().await.unwrap_or_default()));
-        now.append(&mut urgent);
-        Faults { now, low_space }
+    pub fn faults<'a>(&'a self, survey: &'a Survey) -> LocalBoxFuture<'a, Faults> {
+        Box::pin(async move {
+            let (mut urgent, low_space): (Vec<_>, Vec<_>) =
+                self.check_disks(&survey.serving()).await.into_iter().partition(|it| it.severity != Severity::Warning);
+            let mut now =
+                or_skipped("quorum", survey.quorum.clone().map(|quorum| Vec::from_iter(nodes::quorum(&quorum))));
+            now.extend(reports::problems(survey, &urgent));
+            now.extend(reports::brokers(survey));
+            // The check of the disks reports a user who may not read configs.
+            now.extend(nodes::maintenance(&self.in_maintenance().await.unwrap_or_default()));
+            now.append(&mut urgent);
+            Faults { now, low_space }
+        })
     }
 
     async fn check_mirrors(&self) -> Result<Vec<Finding>> {

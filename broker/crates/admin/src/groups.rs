@@ -8,7 +8,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use futures_util::future::join_all;
+use futures_util::future::{LocalBoxFuture, join_all};
 use goatq_config::internal_topic::InternalTopic;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::{
@@ -228,12 +228,14 @@ impl Admin {
     }
 
     /// Describes the named groups, or all that the user may describe, sorted by name.
-    pub async fn groups(&self, names: Option<&[String]>) -> Result<Vec<Group>> {
-        let listings = match names {
-            Some(names) => self.retrying(|| self.find_groups(names)).await?,
-            None => self.list_groups().await?,
-        };
-        self.describe_groups(listings).await
+    pub fn groups<'a>(&'a self, names: Option<&'a [String]>) -> LocalBoxFuture<'a, Result<Vec<Group>>> {
+        Box::pin(async move {
+            let listings = match names {
+                Some(names) => self.retrying(|| self.find_groups(names)).await?,
+                None => self.list_groups().await?,
+            };
+            self.describe_groups(listings).await
+        })
     }
 
     pub(crate) async fn describe_groups(&self, listings: Vec<GroupListing>) -> Result<Vec<Group>> {

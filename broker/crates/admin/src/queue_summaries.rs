@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use futures_util::future::LocalBoxFuture;
 use serde::Serialize;
 
 use super::configs::{ConfigEntry, Resource};
@@ -73,15 +74,17 @@ impl QueueSummary {
 }
 
 impl Admin {
-    pub async fn share_group(&self, name: &str) -> Result<Group> {
-        let group = self.group(name).await?;
-        match group.listing.group_type {
-            GroupType::Share => Ok(group),
-            other => {
-                let message = format!("{name} is a {other} group, and only a share group can be a queue");
-                Err(AdminError::new(ErrorKind::Conflict, message))
+    pub fn share_group<'a>(&'a self, name: &'a str) -> LocalBoxFuture<'a, Result<Group>> {
+        Box::pin(async move {
+            let group = self.group(name).await?;
+            match group.listing.group_type {
+                GroupType::Share => Ok(group),
+                other => {
+                    let message = format!("{name} is a {other} group, and only a share group can be a queue");
+                    Err(AdminError::new(ErrorKind::Conflict, message))
+                }
             }
-        }
+        })
     }
 
     /// Waits until a queue has started in every partition of a topic.
@@ -103,34 +106,39 @@ impl Admin {
     }
 
     /// Lists the share groups that the user may describe, sorted by name.
-    pub async fn list_queues(&self) -> Result<Vec<QueueSummary>> {
-        let listings = self.list_groups().await?.into_iter().filter(|listing| listing.group_type == GroupType::Share);
-        let groups = self.describe_groups(listings.collect()).await?;
-        let mut by_group: BTreeMap<_, Vec<_>> = BTreeMap::new();
-        for partition in queues::describe(self, None).await? {
-            by_group.entry(partition.group.clone()).or_default().push(partition);
-        }
-        let partitions = |group: &Group| by_group.get(&group.listing.name).map_or(&[][..], Vec::as_slice);
-        Ok(groups.iter().map(|group| QueueSummary::new(group, partitions(group))).collect())
+    pub fn list_queues(&self) -> LocalBoxFuture<'_, Result<Vec<QueueSummary>>> {
+        Box::pin(async move {
+            let listings =
+                self.list_groups().await?.into_iter().filter(|listing| listing.group_type == GroupType::Share);
+            let groups = self.describe_groups(listings.collect()).await?;
+            let mut by_group: BTreeMap<_, Vec<_>> = BTreeMap::new();
+            for partition in queues::describe(self, None).await? {
+                by_group.entry(partition.group.clone()).or_default().push(partition);
+            }
+            let partitions = |group: &Group| by_group.get(&group.listing.name).map_or(&[][..], Vec::as_slice);
+            Ok(groups.iter().map(|group| QueueSummary::new(group, partitions(group))).collect())
+        })
     }
 
-    pub async fn describe_queue(&self, name: &str) -> Result<QueueDetail> {
-        let group = self.share_group(name).await?;
-        let partitions = queues::describe(self, Some(name)).await?;
-        let mut configs = Vec::new();
-        for topic in [None].into_iter().chain(group.topics().into_iter().map(Some)) {
-            let resource = topic.clone().map_or_else(|| Resource::Group(name.to_owned()), Resource::Topic);
-            let entries = match self.configs(&resource).await {
-                Err(error) if matches!(error.kind, ErrorKind::Denied | ErrorKind::NotFound) => continue,
-                entries => entries?,
-            };
-            let set = entries.into_iter().filter(|entry| matches!(entry.source, "group" | "topic"));
-            configs.extend(set.map(|ConfigEntry { name, value, .. }| QueueConfig {
-                topic: topic.clone(),
-                name,
-                value,
-            }));
-        }
-        Ok(QueueDetail { summary: QueueSummary::new(&group, &partitions), partitions, configs })
+    pub fn describe_queue<'a>(&'a self, name: &'a str) -> LocalBoxFuture<'a, Result<QueueDetail>> {
+        Box::pin(async move {
+            let group = self.share_group(name).await?;
+            let partitions = queues::describe(self, Some(name)).await?;
+            let mut configs = Vec::new();
+            for topic in [None].into_iter().chain(group.topics().into_iter().map(Some)) {
+                let resource = topic.clone().map_or_else(|| Resource::Group(name.to_owned()), Resource::Topic);
+                let entries = match self.configs(&resource).await {
+                    Err(error) if matches!(error.kind, ErrorKind::Denied | ErrorKind::NotFound) => continue,
+                    entries => entries?,
+                };
+                let set = entries.into_iter().filter(|entry| matches!(entry.source, "group" | "topic"));
+                configs.extend(set.map(|ConfigEntry { name, value, .. }| QueueConfig {
+                    topic: topic.clone(),
+                    name,
+                    value,
+                }));
+            }
+            Ok(QueueDetail { summary: QueueSummary::new(&group, &partitions), partitions, configs })
+        })
     }
 }

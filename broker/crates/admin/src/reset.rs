@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use futures_util::future::LocalBoxFuture;
 use goatq_protocol::message::alter_share_group_offsets::{AlterSharePartition, AlterShareTopic};
 use goatq_protocol::message::offset_commit::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use goatq_protocol::message::{AlterShareGroupOffsetsRequest, OffsetCommitRequest};
@@ -77,71 +78,80 @@ impl ResetPlan {
 
 impl Admin {
     /// Computes new offsets for `topics`, or for the group's own partitions if that is empty.
-    pub async fn plan_reset(&self, group: &str, topics: &[TopicSelection], to: Position) -> Result<ResetPlan> {
-        let current = match self.group(group).await {
-            Err(error) if error.kind == ErrorKind::NotFound && !topics.is_empty() => None,
-            current => Some(current?),
-        };
-        let mut committed = BTreeMap::new();
-        let mut selection: BTreeMap<String, Vec<i32>> = BTreeMap::new();
-        for offset in current.iter().flat_map(|group| &group.offsets) {
-            committed.insert((offset.topic.as_str(), offset.partition), offset.committed);
-            if topics.is_empty() {
-                selection.entry(offset.topic.clone()).or_default().push(offset.partition);
-            }
-        }
-        for TopicSelection { topic, partitions } in topics {
-            selection.entry(topic.clone()).or_default().extend(partitions);
-        }
-        for whole in topics.iter().filter(|topic| topic.partitions.is_empty()) {
-            selection.insert(whole.topic.clone(), Vec::new());
-        }
-        if selection.is_empty() {
-            return Err(AdminError::new(ErrorKind::Invalid, format!("group {group} has no offsets; name a topic")));
-        }
-        let mut changes = Vec::new();
-        for Located { topic, partition, start, end, offset } in self.locate(&selection, to, false).await? {
-            let from = committed.get(&(topic.as_str(), partition)).copied().flatten();
-            let to = match (to, from) {
-                (Position::Shift(by), Some(from)) => from.saturating_add(by).clamp(start, end),
-                (Position::Shift(_), None) => {
-                    let message = format!("group {group} has no offset to shift in partition {topic}-{partition}");
-                    return Err(AdminError::new(ErrorKind::Invalid, message));
-                }
-                _ => offset,
+    pub fn plan_reset<'a>(
+        &'a self,
+        group: &'a str,
+        topics: &'a [TopicSelection],
+        to: Position,
+    ) -> LocalBoxFuture<'a, Result<ResetPlan>> {
+        Box::pin(async move {
+            let current = match self.group(group).await {
+                Err(error) if error.kind == ErrorKind::NotFound && !topics.is_empty() => None,
+                current => Some(current?),
             };
-            changes.push(OffsetChange { topic, partition, from, to, metadata: None });
-        }
-        Ok(ResetPlan {
-            group: group.to_owned(),
-            group_type: current.as_ref().map_or(GroupType::Classic, |group| group.listing.group_type),
-            exists: current.is_some(),
-            members: current.map_or(0, |group| group.members.len()),
-            changes,
+            let mut committed = BTreeMap::new();
+            let mut selection: BTreeMap<String, Vec<i32>> = BTreeMap::new();
+            for offset in current.iter().flat_map(|group| &group.offsets) {
+                committed.insert((offset.topic.as_str(), offset.partition), offset.committed);
+                if topics.is_empty() {
+                    selection.entry(offset.topic.clone()).or_default().push(offset.partition);
+                }
+            }
+            for TopicSelection { topic, partitions } in topics {
+                selection.entry(topic.clone()).or_default().extend(partitions);
+            }
+            for whole in topics.iter().filter(|topic| topic.partitions.is_empty()) {
+                selection.insert(whole.topic.clone(), Vec::new());
+            }
+            if selection.is_empty() {
+                return Err(AdminError::new(ErrorKind::Invalid, format!("group {group} has no offsets; name a topic")));
+            }
+            let mut changes = Vec::new();
+            for Located { topic, partition, start, end, offset } in self.locate(&selection, to, false).await? {
+                let from = committed.get(&(topic.as_str(), partition)).copied().flatten();
+                let to = match (to, from) {
+                    (Position::Shift(by), Some(from)) => from.saturating_add(by).clamp(start, end),
+                    (Position::Shift(_), None) => {
+                        let message = format!("group {group} has no offset to shift in partition {topic}-{partition}");
+                        return Err(AdminError::new(ErrorKind::Invalid, message));
+                    }
+                    _ => offset,
+                };
+                changes.push(OffsetChange { topic, partition, from, to, metadata: None });
+            }
+            Ok(ResetPlan {
+                group: group.to_owned(),
+                group_type: current.as_ref().map_or(GroupType::Classic, |group| group.listing.group_type),
+                exists: current.is_some(),
+                members: current.map_or(0, |group| group.members.len()),
+                changes,
+            })
         })
     }
 
-    pub async fn apply_reset(&self, plan: &ResetPlan) -> Result<()> {
-        self.retrying(|| async {
-            let coordinator = self.coordinator(&plan.group).await?;
-            if plan.group_type == GroupType::Share {
-                let response = self.send(coordinator, &plan.share_request(), 0).await?;
-                check(response.error_code, response.error_message.as_deref())?;
-                for topic in response.responses {
-                    for result in topic.partitions {
-                        let message = result.error_message.as_deref();
-                        check_partition(&topic.topic_name, result.partition_index, result.error_code, message)?;
+    pub fn apply_reset<'a>(&'a self, plan: &'a ResetPlan) -> LocalBoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            self.retrying(|| async {
+                let coordinator = self.coordinator(&plan.group).await?;
+                if plan.group_type == GroupType::Share {
+                    let response = self.send(coordinator, &plan.share_request(), 0).await?;
+                    check(response.error_code, response.error_message.as_deref())?;
+                    for topic in response.responses {
+                        for result in topic.partitions {
+                            let message = result.error_message.as_deref();
+                            check_partition(&topic.topic_name, result.partition_index, result.error_code, message)?;
+                        }
+                    }
+                } else {
+                    for topic in self.send(coordinator, &commit_request(&plan.group, &plan.changes), 9).await?.topics {
+                        for result in topic.partitions {
+                            check_partition(&topic.name, result.partition_index, result.error_code, None)?;
+                        }
                     }
                 }
-            } else {
-                for topic in self.send(coordinator, &commit_request(&plan.group, &plan.changes), 9).await?.topics {
-                    for result in topic.partitions {
-                        check_partition(&topic.name, result.partition_index, result.error_code, None)?;
-                    }
-                }
-            }
-            Ok(())
+                Ok(())
+            })
+            .await
         })
-        .await
     }
 }

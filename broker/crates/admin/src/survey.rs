@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{LocalBoxFuture, join_all};
 use goatq_protocol::message::DescribeClusterRequest;
 use goatq_rpc::describe_activity::{self, DescribeActivityRequest, NodeHealth};
 use goatq_runtime::telemetry::health::Problem;
@@ -47,25 +47,27 @@ impl Survey {
 
 impl Admin {
     /// Contacts all brokers at once, fenced ones included. Later requests go to the one with the newest metadata.
-    pub async fn survey(&self) -> Result<Survey> {
-        let (first, mut contacts) = (self.cluster().await?, BTreeMap::new());
-        let cluster = async {
-            self.contact_new_brokers(&first, &mut contacts).await;
-            let Some(informed) = best_informed(&contacts) else { return Ok(first.clone()) };
-            self.prefer(informed);
-            let cluster = self.cluster().await?;
-            // The first broker may have missed registrations.
-            contacts.retain(|id, _| address(&first, *id) == address(&cluster, *id));
-            self.contact_new_brokers(&cluster, &mut contacts).await;
-            Ok::<_, AdminError>(cluster)
-        };
-        let (cluster, mut quorum) = tokio::join!(cluster, self.quorum());
-        let cluster = cluster?;
-        let has_new_addresses = contacts.keys().any(|id| address(&first, *id) != address(&cluster, *id));
-        if has_new_addresses && quorum.as_ref().is_ok_and(|quorum| !quorum.has_majority) {
-            quorum = self.quorum().await;
-        }
-        Ok(Survey { cluster, quorum, contacts })
+    pub fn survey(&self) -> LocalBoxFuture<'_, Result<Survey>> {
+        Box::pin(async move {
+            let (first, mut contacts) = (self.cluster().await?, BTreeMap::new());
+            let cluster = async {
+                self.contact_new_brokers(&first, &mut contacts).await;
+                let Some(informed) = best_informed(&contacts) else { return Ok(first.clone()) };
+                self.prefer(informed);
+                let cluster = self.cluster().await?;
+                // The first broker may have missed registrations.
+                contacts.retain(|id, _| address(&first, *id) == address(&cluster, *id));
+                self.contact_new_brokers(&cluster, &mut contacts).await;
+                Ok::<_, AdminError>(cluster)
+            };
+            let (cluster, mut quorum) = tokio::join!(cluster, self.quorum());
+            let cluster = cluster?;
+            let has_new_addresses = contacts.keys().any(|id| address(&first, *id) != address(&cluster, *id));
+            if has_new_addresses && quorum.as_ref().is_ok_and(|quorum| !quorum.has_majority) {
+                quorum = self.quorum().await;
+            }
+            Ok(Survey { cluster, quorum, contacts })
+        })
     }
 
     /// Returns a broker's report of its health and its recent traffic.

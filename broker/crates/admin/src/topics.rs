@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::slice;
 
+use futures_util::future::LocalBoxFuture;
 use goatq_protocol::message::create_partitions::CreatePartitionsTopic;
 use goatq_protocol::message::create_topics::{CreatableTopic, CreatableTopicConfig};
 use goatq_protocol::message::delete_records::{DeleteRecordsPartition, DeleteRecordsTopic};
@@ -181,8 +182,10 @@ impl Admin {
     }
 
     /// Returns the named topics, or all that the user may describe.
-    pub async fn topics(&self, names: Option<&[String]>) -> Result<Vec<Topic>> {
-        self.retrying(|| async { self.metadata(names, false).await?.into_iter().collect() }).await
+    pub fn topics<'a>(&'a self, names: Option<&'a [String]>) -> LocalBoxFuture<'a, Result<Vec<Topic>>> {
+        Box::pin(
+            async move { self.retrying(|| async { self.metadata(names, false).await?.into_iter().collect() }).await },
+        )
     }
 
     pub async fn topic(&self, name: &str) -> Result<Topic> {
@@ -198,23 +201,25 @@ impl Admin {
         self.retrying(|| async { self.topic(name).await.map(drop).map_err(transient) }).await
     }
 
-    pub async fn list_topics(&self) -> Result<Vec<TopicSummary>> {
-        let (topics, dirs) = tokio::join!(self.topics(None), self.log_dirs(true));
-        let dirs = dirs.unwrap_or_default();
-        let sizes = partition_sizes(&dirs);
-        let summary = |topic: &Topic| {
-            let partitions = || topic.partitions.iter();
-            TopicSummary {
-                name: topic.name.clone(),
-                internal: topic.internal,
-                partitions: topic.partitions.len(),
-                replication_factor: topic.replication_factor(),
-                under_replicated: partitions().filter(|partition| partition.is_under_replicated()).count(),
-                offline: partitions().filter(|partition| partition.leader.is_none()).count(),
-                bytes: partitions().map(|partition| sizes.get(&(&topic.name, partition.partition)).copied()).sum(),
-            }
-        };
-        Ok(topics?.iter().map(summary).collect())
+    pub fn list_topics(&self) -> LocalBoxFuture<'_, Result<Vec<TopicSummary>>> {
+        Box::pin(async move {
+            let (topics, dirs) = tokio::join!(self.topics(None), self.log_dirs(true));
+            let dirs = dirs.unwrap_or_default();
+            let sizes = partition_sizes(&dirs);
+            let summary = |topic: &Topic| {
+                let partitions = || topic.partitions.iter();
+                TopicSummary {
+                    name: topic.name.clone(),
+                    internal: topic.internal,
+                    partitions: topic.partitions.len(),
+                    replication_factor: topic.replication_factor(),
+                    under_replicated: partitions().filter(|partition| partition.is_under_replicated()).count(),
+                    offline: partitions().filter(|partition| partition.leader.is_none()).count(),
+                    bytes: partitions().map(|partition| sizes.get(&(&topic.name, partition.partition)).copied()).sum(),
+                }
+            };
+            Ok(topics?.iter().map(summary).collect())
+        })
     }
 
     /// Returns the offsets from start to end by topic, or `None` if a leader does not respond. That is more than the
@@ -232,31 +237,33 @@ impl Admin {
         Ok(topics.into_iter().map(count).collect())
     }
 
-    pub async fn describe_topic(&self, name: &str) -> Result<TopicDetail> {
-        let topic = self.topic(name).await?;
-        let resource = Resource::Topic(name.to_owned());
-        let topics = Some(vec![DescribableLogDirTopic { topic: name.into(), partitions: topic.indexes() }]);
-        let ((starts, ends), dirs, configs, remote_sizes) = tokio::join!(
-            self.log_bounds(slice::from_ref(&topic), false),
-            self.query_log_dirs(DescribeLogDirsRequest { topics }),
-            self.configs(&resource),
-            self.remote_sizes(&topic)
-        );
-        let configs = match configs {
-            Err(error) if error.kind == ErrorKind::Denied => None,
-            configs => Some(configs?),
-        };
-        let dirs = dirs.unwrap_or_default();
-        let sizes = partition_sizes(&dirs);
-        let partitions = topic.partitions.into_iter().map(|state| PartitionDetail {
-            start_offset: starts.get(name, state.partition),
-            end_offset: ends.get(name, state.partition),
-            bytes: sizes.get(&(name, state.partition)).copied(),
-            remote_bytes: remote_sizes.get(&state.partition).copied(),
-            state,
-        });
-        let partitions = partitions.collect();
-        Ok(TopicDetail { name: topic.name, id: topic.id, internal: topic.internal, partitions, configs })
+    pub fn describe_topic<'a>(&'a self, name: &'a str) -> LocalBoxFuture<'a, Result<TopicDetail>> {
+        Box::pin(async move {
+            let topic = self.topic(name).await?;
+            let resource = Resource::Topic(name.to_owned());
+            let topics = Some(vec![DescribableLogDirTopic { topic: name.into(), partitions: topic.indexes() }]);
+            let ((starts, ends), dirs, configs, remote_sizes) = tokio::join!(
+                self.log_bounds(slice::from_ref(&topic), false),
+                self.query_log_dirs(DescribeLogDirsRequest { topics }),
+                self.configs(&resource),
+                self.remote_sizes(&topic)
+            );
+            let configs = match configs {
+                Err(error) if error.kind == ErrorKind::Denied => None,
+                configs => Some(configs?),
+            };
+            let dirs = dirs.unwrap_or_default();
+            let sizes = partition_sizes(&dirs);
+            let partitions = topic.partitions.into_iter().map(|state| PartitionDetail {
+                start_offset: starts.get(name, state.partition),
+                end_offset: ends.get(name, state.partition),
+                bytes: sizes.get(&(name, state.partition)).copied(),
+                remote_bytes: remote_sizes.get(&state.partition).copied(),
+                state,
+            });
+            let partitions = partitions.collect();
+            Ok(TopicDetail { name: topic.name, id: topic.id, internal: topic.internal, partitions, configs })
+        })
     }
 
     pub async fn create_topic(&self, topic: &NewTopic) -> Result<CreatedTopic> {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use futures_util::future::LocalBoxFuture;
 use goatq_config::queue::GroupQueue;
 use goatq_config::queue::registry::{self, TOPICS};
 
@@ -29,43 +30,45 @@ impl QueueChange {
         changes
     }
 
-    pub async fn apply(&self, admin: &Admin, operator: &dyn Operator) -> anyhow::Result<()> {
-        let (queue, registers) = (&self.queue, admin.keeps_jobs().await?);
-        let (mut own, mut shared) = configs::split(self.changes(registers));
-        if own.is_empty() && shared.is_empty() {
-            return Err(usage("name a setting to change; `goatq queue alter --help` lists them"));
-        }
-        let read = admin.share_group(queue).await?.topics();
-        let mut topics = self.topic.clone().map_or_else(|| read.clone(), |topic| BTreeSet::from([topic]));
-        let needs_range = own.iter().any(|(key, value)| registry::has_wider_range(key) && value.is_some());
-        if let Err(error) = configs::validate(admin, queue, &own).await {
-            let stored = configs::if_allowed(configs::overrides(admin, Resource::Group(queue.clone())).await)?;
-            let settings = GroupQueue::build(&stored.unwrap_or_default());
-            if !registers || !needs_range || settings.is_plain() || !settings.topics.is_empty() || read.is_empty() {
-                return Err(error);
+    pub fn apply<'a>(&'a self, admin: &'a Admin, operator: &'a dyn Operator) -> LocalBoxFuture<'a, anyhow::Result<()>> {
+        Box::pin(async move {
+            let (queue, registers) = (&self.queue, admin.keeps_jobs().await?);
+            let (mut own, mut shared) = configs::split(self.changes(registers));
+            if own.is_empty() && shared.is_empty() {
+                return Err(usage("name a setting to change; `goatq queue alter --help` lists them"));
             }
-            // A queue from before format level 3 gets the wider ranges when it is registered.
-            own.extend([set(TOPICS, &Vec::from_iter(read).join(","))]);
-            configs::validate(admin, queue, &own).await?;
-        }
-        let added = own.get(TOPICS).cloned().flatten().map(|names| [(TOPICS.to_owned(), names)].into());
-        let added = GroupQueue::build(&added.unwrap_or_default()).topics;
-        topics.extend(added.iter().cloned());
-        let found = admin.topics(Some(&Vec::from_iter(topics.clone()))).await?;
-        let Some(first) = found.first() else {
-            return Err(usage("the queue reads no topic yet; name one with --topic"));
-        };
-        let replicas = first.replication_factor().try_into().ok();
-        configs::confirm_losses(admin, operator, (queue, &topics), (&own, &shared)).await?;
-        configs::prepare_dead_letters(admin, &own, replicas).await?;
-        if !added.is_empty() || shared.iter().any(|(key, value)| key.starts_with("queue.") && value.is_some()) {
-            shared.entry(QUEUE_ENABLE.to_owned()).or_insert_with(|| Some("true".to_owned()));
-        }
-        // A new dead-letter topic must be in place before a TTL applies.
-        configs::alter_group(admin, queue, &own).await?;
-        for topic in topics.iter().filter(|_| !shared.is_empty()) {
-            admin.alter_configs(&Resource::Topic(topic.clone()), &shared).await?;
-        }
-        Ok(())
+            let read = admin.share_group(queue).await?.topics();
+            let mut topics = self.topic.clone().map_or_else(|| read.clone(), |topic| BTreeSet::from([topic]));
+            let needs_range = own.iter().any(|(key, value)| registry::has_wider_range(key) && value.is_some());
+            if let Err(error) = configs::validate(admin, queue, &own).await {
+                let stored = configs::if_allowed(configs::overrides(admin, Resource::Group(queue.clone())).await)?;
+                let settings = GroupQueue::build(&stored.unwrap_or_default());
+                if !registers || !needs_range || settings.is_plain() || !settings.topics.is_empty() || read.is_empty() {
+                    return Err(error);
+                }
+                // A queue from before format level 3 gets the wider ranges when it is registered.
+                own.extend([set(TOPICS, &Vec::from_iter(read).join(","))]);
+                configs::validate(admin, queue, &own).await?;
+            }
+            let added = own.get(TOPICS).cloned().flatten().map(|names| [(TOPICS.to_owned(), names)].into());
+            let added = GroupQueue::build(&added.unwrap_or_default()).topics;
+            topics.extend(added.iter().cloned());
+            let found = admin.topics(Some(&Vec::from_iter(topics.clone()))).await?;
+            let Some(first) = found.first() else {
+                return Err(usage("the queue reads no topic yet; name one with --topic"));
+            };
+            let replicas = first.replication_factor().try_into().ok();
+            configs::confirm_losses(admin, operator, (queue, &topics), (&own, &shared)).await?;
+            configs::prepare_dead_letters(admin, &own, replicas).await?;
+            if !added.is_empty() || shared.iter().any(|(key, value)| key.starts_with("queue.") && value.is_some()) {
+                shared.entry(QUEUE_ENABLE.to_owned()).or_insert_with(|| Some("true".to_owned()));
+            }
+            // A new dead-letter topic must be in place before a TTL applies.
+            configs::alter_group(admin, queue, &own).await?;
+            for topic in topics.iter().filter(|_| !shared.is_empty()) {
+                admin.alter_configs(&Resource::Topic(topic.clone()), &shared).await?;
+            }
+            Ok(())
+        })
     }
 }

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use futures_util::future::LocalBoxFuture;
 use goatq_config::queue::registry::{self, NEW_TOPIC_CONFIGS, TOPICS};
 use goatq_config::queue::{COPY_RECORD, DEAD_LETTER_TOPIC, GroupQueue, TopicQueue};
 use goatq_config::sqs::FIFO_SUFFIX;
@@ -54,55 +55,61 @@ impl NewQueue {
         self.topic.as_ref().unwrap_or(&self.queue)
     }
 
-    pub async fn create(&self, admin: &Admin, operator: &dyn Operator) -> anyhow::Result<Creation> {
-        let (queue, topic, registers) = (&self.queue, self.topic(), admin.keeps_jobs().await?);
-        let group = configs::if_found(admin.share_group(queue).await)?;
-        let stored = configs::overrides(admin, Resource::Group(queue.clone())).await?;
-        let topic_configs = configs::if_found(configs::overrides(admin, Resource::Topic(topic.to_owned())).await)?;
-        let is_enabled = topic_configs.as_ref().and_then(TopicQueue::build).is_some();
-        let settings = GroupQueue::build(&stored);
-        // A queue from before format level 3. A group that a worker has created has no offset reset of its own.
-        let is_unregistered =
-            group.is_some() && stored.contains_key(OFFSET_RESET) && (is_enabled || !settings.is_plain());
-        let has_lost_topic = settings.reads(topic) && !is_enabled;
-        if (is_unregistered || !settings.topics.is_empty()) && !has_lost_topic {
-            return self.report_existing(&settings);
-        }
-        let mut changes =
-            if has_lost_topic { Changes::new() } else { self.defaults(admin, &stored, registers).await? };
-        // The topic of a deleted FIFO queue has outlived its group's configs.
-        if is_enabled && queue == topic && queue.ends_with(FIFO_SUFFIX) {
-            changes.extend([set("queue.ordering", "key")]);
-        }
-        changes.extend(self.settings.clone().into_iter().filter(|_| !(has_lost_topic && self.if_not_exists)));
-        // Group configs outlive a deleted group.
-        for (name, value) in stored.iter().filter(|(name, _)| !has_lost_topic && !changes.contains_key(*name)) {
-            operator.note(&format!("Keeping the group config {name}={value}."));
-        }
-        let (mut own, mut topic_changes) = configs::split(changes);
-        configs::validate(admin, queue, &own).await?;
-        let others = [topic.to_owned()].into();
-        configs::confirm_losses(admin, operator, (queue, &others), (&Changes::new(), &topic_changes)).await?;
-        for (key, value) in NEW_TOPIC_CONFIGS {
-            // The timestamp type of an existing topic concerns its other consumers too.
-            let applies = topic_configs.is_none() || !is_enabled && key.starts_with("queue.");
-            if key == QUEUE_ENABLE || registers && applies {
-                topic_changes.entry(key.to_owned()).or_insert_with(|| Some(value.to_owned()));
+    pub fn create<'a>(
+        &'a self,
+        admin: &'a Admin,
+        operator: &'a dyn Operator,
+    ) -> LocalBoxFuture<'a, anyhow::Result<Creation>> {
+        Box::pin(async move {
+            let (queue, topic, registers) = (&self.queue, self.topic(), admin.keeps_jobs().await?);
+            let group = configs::if_found(admin.share_group(queue).await)?;
+            let stored = configs::overrides(admin, Resource::Group(queue.clone())).await?;
+            let topic_configs = configs::if_found(configs::overrides(admin, Resource::Topic(topic.to_owned())).await)?;
+            let is_enabled = topic_configs.as_ref().and_then(TopicQueue::build).is_some();
+            let settings = GroupQueue::build(&stored);
+            // A queue from before format level 3. A group that a worker has created has no offset reset of its own.
+            let is_unregistered =
+                group.is_some() && stored.contains_key(OFFSET_RESET) && (is_enabled || !settings.is_plain());
+            let has_lost_topic = settings.reads(topic) && !is_enabled;
+            if (is_unregistered || !settings.topics.is_empty()) && !has_lost_topic {
+                return self.report_existing(&settings);
             }
-        }
-        let Self { partitions, replication_factor, .. } = *self;
-        let new = NewTopic { name: topic.to_owned(), partitions, replication_factor, configs: BTreeMap::new() };
-        let created = configs::create_or_alter(admin, new, &topic_changes).await?;
-        configs::prepare_dead_letters(admin, &own, replication_factor).await?;
-        if !has_lost_topic && (!registers || !created && self.from != Position::Start) {
-            self.set_position(admin, group.as_ref(), &mut own).await?;
-        }
-        configs::alter_group(admin, queue, &own).await?;
-        if registers {
-            admin.wait_for_queue(queue, topic).await?;
-        }
-        let dead_letter_topic = dead_letter_topic(&own).map(str::to_owned);
-        Ok(Creation::Created { topic: topic.to_owned(), is_topic_new: created, dead_letter_topic })
+            let mut changes =
+                if has_lost_topic { Changes::new() } else { self.defaults(admin, &stored, registers).await? };
+            // The topic of a deleted FIFO queue has outlived its group's configs.
+            if is_enabled && queue == topic && queue.ends_with(FIFO_SUFFIX) {
+                changes.extend([set("queue.ordering", "key")]);
+            }
+            changes.extend(self.settings.clone().into_iter().filter(|_| !(has_lost_topic && self.if_not_exists)));
+            // Group configs outlive a deleted group.
+            for (name, value) in stored.iter().filter(|(name, _)| !has_lost_topic && !changes.contains_key(*name)) {
+                operator.note(&format!("Keeping the group config {name}={value}."));
+            }
+            let (mut own, mut topic_changes) = configs::split(changes);
+            configs::validate(admin, queue, &own).await?;
+            let others = [topic.to_owned()].into();
+            configs::confirm_losses(admin, operator, (queue, &others), (&Changes::new(), &topic_changes)).await?;
+            for (key, value) in NEW_TOPIC_CONFIGS {
+                // The timestamp type of an existing topic concerns its other consumers too.
+                let applies = topic_configs.is_none() || !is_enabled && key.starts_with("queue.");
+                if key == QUEUE_ENABLE || registers && applies {
+                    topic_changes.entry(key.to_owned()).or_insert_with(|| Some(value.to_owned()));
+                }
+            }
+            let Self { partitions, replication_factor, .. } = *self;
+            let new = NewTopic { name: topic.to_owned(), partitions, replication_factor, configs: BTreeMap::new() };
+            let created = configs::create_or_alter(admin, new, &topic_changes).await?;
+            configs::prepare_dead_letters(admin, &own, replication_factor).await?;
+            if !has_lost_topic && (!registers || !created && self.from != Position::Start) {
+                self.set_position(admin, group.as_ref(), &mut own).await?;
+            }
+            configs::alter_group(admin, queue, &own).await?;
+            if registers {
+                admin.wait_for_queue(queue, topic).await?;
+            }
+            let dead_letter_topic = dead_letter_topic(&own).map(str::to_owned);
+            Ok(Creation::Created { topic: topic.to_owned(), is_topic_new: created, dead_letter_topic })
+        })
     }
 
     fn report_existing(&self, settings: &GroupQueue) -> anyhow::Result<Creation> {
