@@ -71,6 +71,14 @@ pub(super) fn hidden(candidate: &Candidate, expression: &Expression, document: &
             let numbered = content(candidate, *part, bytes, &WithEnumNumbers(paths), false)?;
             add_enum_numbers(&document[part.to_string()], &numbered, &mut hidden.enum_numbers);
         }
+        // Beside a string such as '1', a part is its whole text, which may be an enum's name.
+        if paths.compares_number
+            && let Some(printed) = document.get(text_field(*part))
+            && printed.as_str().is_some_and(starts_like_name)
+            && let Ok(number) = encoded.json(Some(&WithEnumNumbers(paths)))?.parse::<i64>()
+        {
+            hidden.enum_numbers.insert(address(printed), number.into());
+        }
         if !encoded.is_protobuf() {
             continue;
         }
@@ -90,6 +98,10 @@ pub(super) fn hidden(candidate: &Candidate, expression: &Expression, document: &
         }
     }
     Ok(hidden)
+}
+
+fn starts_like_name(text: &str) -> bool {
+    text.starts_with(|first: char| first.is_alphabetic() || first == '_')
 }
 
 fn add_enum_numbers(named: &Value, numbered: &Value, numbers: &mut BTreeMap<usize, Value>) {

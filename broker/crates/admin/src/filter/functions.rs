@@ -24,7 +24,8 @@ const MAX_CACHE_BYTES: usize = 1 << 20;
 const MAX_STEPS: usize = 32 << 20;
 /// Stands for any content of a field. Printed JSON never has this character, so only a wildcard matches it.
 const FILLER: &str = "\u{1}";
-const FILLER_LENGTH: usize = 64;
+/// Limits the work for each default. A pattern with more positions never counts as one for any content.
+const MAX_FILLER_LENGTH: usize = 256;
 
 pub(super) struct Pattern {
     source: String,
@@ -46,8 +47,9 @@ impl View for Pattern {
     /// Reads every default, unless the pattern only asks whether the field is there, as `error` and `"error":".*"` do.
     fn reads_default(&self, field: &str, json: &str) -> bool {
         let mut any_value = field_start(field, json);
-        if matches!(json, "\"\"" | "[]" | "{}") {
-            any_value += &FILLER.repeat(FILLER_LENGTH);
+        if matches!(json, "\"\"" | "[]" | "{}") && self.positions <= MAX_FILLER_LENGTH {
+            // Only a repetition without an upper bound reaches across this much.
+            any_value += &FILLER.repeat(self.positions);
             any_value += &json[1..];
         }
         self.regex.is_match(json) || !self.regex.is_match(&any_value)

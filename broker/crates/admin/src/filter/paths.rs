@@ -40,7 +40,7 @@ pub(super) struct Paths {
     /// The headers that are compared with a number.
     numeric_headers: Vec<String>,
     /// Whether a comparison may have a number on one side and an enum on the other.
-    compares_number: bool,
+    pub(super) compares_number: bool,
     fields: Vec<Field>,
     has_read_a_record: AtomicBool,
 }

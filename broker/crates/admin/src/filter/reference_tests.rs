@@ -280,7 +280,10 @@ fn an_enum_compares_with_a_number_wherever_it_is() {
             assert_eq!(topic.search("", expression), [position], "{kind}: {expression}");
         }
     }
-    Topic::encoded(SchemaType::Avro, symbols, &names).check_literals(symbols, &["0", "1"], &["@.key %", "@.value %"]);
+    let bare = Topic::encoded(SchemaType::Avro, symbols, &names);
+    bare.check_literals(symbols, &["0", "1"], &["@.key %", "@.value %"]);
+    bare.check_literals(symbols, &["'0'", "'1'"], &["@.key %", "@.value %"]);
+    assert_eq!(bare.search("", "'1' == @.value && @.value == 'DONE'"), [1]);
 }
 
 /// The reference is the same search in plain JSON that has every field.
@@ -303,6 +306,8 @@ fn a_search_finds_a_default_however_it_describes_it() {
         r#""ok":f"#,
         r#""note":"{2}"#,
         r#""note":".?""#,
+        r#""note":".{0,100}""#,
+        r#""note":".{0,300}""#,
         r#""list":.]"#,
         "N.W.*fal",
     ] {
@@ -315,7 +320,7 @@ fn a_search_finds_a_default_however_it_describes_it() {
     for text in [r#""st":"NEW","id":7"#, r#"d_cents":0,"ok":f"#, values[0]] {
         assert_eq!(topic.search(text, ""), [0], "{text}");
     }
-    for pattern in ["n.te", r#""note":".+""#, r#""ok":"#, "paid.cents"] {
+    for pattern in ["n.te", "note.{0,300}", r#""note":".*""#, r#""note":".+""#, r#""ok":"#, "paid.cents"] {
         assert_eq!(topic.search("", &format!("search(@.value, '{pattern}')")), [1], "{pattern}");
     }
 }
