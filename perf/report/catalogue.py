@@ -414,7 +414,6 @@ TABLES = [
 SELECTIONS = {
     "storage": {"headline", "writes", "reads", "limited", "journal-1000", "recovery", "container"},
     "manual": {
-        *("java-1", "java-4", "java-16"),
         *("openmessaging", "steady-rf3", "bandwidth", "replay", "lagging", "burst", "write-1000", "fetch", "cold-10"),
         *("latency", "librdkafka", "transactions", "tls", "follower", "fail-over", "recovery", "ceilings"),
         "queues",
