@@ -46,17 +46,22 @@ impl View for Pattern {
 
     /// Reads every default, unless the pattern only asks whether the field is there, as `error` and `"error":".*"` do.
     fn reads_default(&self, field: &str, json: &str) -> bool {
-        let mut any_value = field_start(field, json);
-        if matches!(json, "\"\"" | "[]" | "{}") && self.positions <= MAX_FILLER_LENGTH {
-            // Only a repetition without an upper bound reaches across this much.
-            any_value += &FILLER.repeat(self.positions);
-            any_value += &json[1..];
-        }
-        self.regex.is_match(json) || !self.regex.is_match(&any_value)
+        self.regex.is_match(json) || !self.matches_any_value(field, json)
     }
 }
 
 impl Pattern {
+    fn matches_any_value(&self, field: &str, default: &str) -> bool {
+        let start = field_start(field, default);
+        if !matches!(default, "\"\"" | "[]" | "{}") || self.positions > MAX_FILLER_LENGTH {
+            return self.regex.is_match(&start);
+        }
+        let matches = |content: String| self.regex.is_match(&format!("{start}{content}{}", &default[1..]));
+        // Only a repetition without an upper bound reaches across the filler. `[^t]*` does too, but not across text.
+        let text = (' '..='~').filter(|character| !"\"\\]}".contains(*character));
+        matches(FILLER.repeat(self.positions)) && matches(text.collect())
+    }
+
     pub(super) fn new(source: String, is_whole: bool) -> Result<Self, String> {
         let syntax = regex_syntax::parse(&source).map_err(|error| match error {
             regex_syntax::Error::Parse(error) => error.kind().to_string(),

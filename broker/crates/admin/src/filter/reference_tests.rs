@@ -308,6 +308,7 @@ fn a_search_finds_a_default_however_it_describes_it() {
         r#""note":".?""#,
         r#""note":".{0,100}""#,
         r#""note":".{0,300}""#,
+        r#""note":"[^t]*""#,
         r#""list":.]"#,
         "N.W.*fal",
     ] {
