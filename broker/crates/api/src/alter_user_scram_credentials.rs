@@ -151,10 +151,17 @@ fn hash(user: &str, mechanism: i8) -> Result<Hash, WireError> {
     Hash::from_id(mechanism).ok_or_else(unknown)
 }
 
+/// Whether the user had a pair, and neither half remains.
+fn has_ended_pair(image: &MetadataImage, user: &str) -> bool {
+    let target = resource(user);
+    let mut stored = image.config(&target).into_iter().flatten();
+    image.configs.had_pair(&target) && !stored.any(|(_, text)| is_paired_credential(text))
+}
+
 fn delete(image: &MetadataImage, old: &ScramCredentialDeletion) -> Change {
     let hash = hash(&old.name, old.mechanism)?;
     // A script that changes both halves of a pair in turn does not know that its first step deleted the second half.
-    if credential(image, hash, &old.name).is_none() && !image.configs.had_pair(&resource(&old.name)) {
+    if credential(image, hash, &old.name).is_none() && !has_ended_pair(image, &old.name) {
         return reject(ErrorCode::ResourceNotFound, "The user has no such credential.");
     }
     Ok(ConfigChange { key: hash.mechanism().into(), operation: ConfigOperation::Delete, value: None })

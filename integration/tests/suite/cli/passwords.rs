@@ -171,6 +171,9 @@ fn a_change_to_the_other_mechanism_does_not_lock_the_nodes_out() {
     delete(node, "node", SHA_256);
     cli.shows("user list", "node SCRAM-SHA-512");
     cli.shows("cluster doctor", "other SCRAM mechanism: node Run");
+    let deletions = vec![ScramCredentialDeletion { name: "node".into(), mechanism: SHA_256 }];
+    let repeated = send_request(node, &AlterUserScramCredentialsRequest { deletions, upsertions: Vec::new() }, 0);
+    assert_eq!(repeated.unwrap().results[0].error_code, goatq_protocol::ErrorCode::ResourceNotFound.code());
     cli.ok("user delete node -y");
     assert_eq!(credential_count(node, "node"), 0);
 }
