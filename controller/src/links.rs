@@ -154,7 +154,7 @@ pub(crate) struct Links {
     timeout: Duration,
     local: LocalState,
     peers: BTreeMap<i32, Peer>,
-    stall: StallDetector,
+    pub(crate) stall: StallDetector,
     /// See [`Report::unreachable_brokers`].
     pub(crate) unreachable_brokers: BTreeMap<i32, i64>,
     /// Whether the disk of the metadata log is full.

@@ -5,6 +5,10 @@
 
 use std::time::Duration;
 
+/// While a disk completes other writes, an operation may take this many timeouts. The file system can make even a small
+/// sync wait for those writes, and a change of leader would lose records that were sent with `acks=0` or `acks=1`.
+const TIMEOUTS_WHILE_BUSY: u32 = 4;
+
 #[derive(Debug, Clone, Copy, Default)]
 pub struct StallLimits {
     /// How long an operation may take.
@@ -25,6 +29,7 @@ pub struct StallDetector {
     /// The ticks since the disk was overdue.
     recovered: Option<Duration>,
     has_relapsed: bool,
+    is_busy: bool,
 }
 
 impl StallDetector {
@@ -32,9 +37,15 @@ impl StallDetector {
         Self { limits, ..Self::default() }
     }
 
+    /// Records whether the disk's device completes other writes.
+    pub fn set_busy(&mut self, is_busy: bool) {
+        self.is_busy = is_busy;
+    }
+
     /// `is_waiting` says whether the operation that ran at the last tick still runs.
     pub fn tick(&mut self, interval: Duration, is_waiting: bool) {
-        self.waited = if is_waiting { self.waited.saturating_add(interval) } else { Duration::ZERO };
+        let counted = if self.is_busy { interval / TIMEOUTS_WHILE_BUSY } else { interval };
+        self.waited = if is_waiting { self.waited.saturating_add(counted) } else { Duration::ZERO };
         if is_waiting && self.waited >= self.limits.timeout {
             if let Some(recovered) = self.recovered.filter(|recovered| !recovered.is_zero()) {
                 self.has_relapsed = recovered <= self.limits.relapse_window;

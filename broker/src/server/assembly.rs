@@ -6,6 +6,7 @@ mod ballast;
 mod cluster;
 mod coordinators;
 mod descriptors;
+mod device;
 mod disks;
 pub(crate) mod dry_run;
 pub mod error;

@@ -119,6 +119,17 @@ fn a_stalled_controller_resigns_and_is_fit_once_the_write_completes() {
 }
 
 #[test]
+fn a_disk_that_completes_other_writes_gets_more_time() {
+    let mut cluster = Cluster::new(3, 0);
+    cluster.node(3).stall.set_busy(true);
+    cluster.writes.insert(3, 0);
+    cluster.run(19);
+    assert_eq!(cluster.faults(), []);
+    cluster.run(2);
+    assert_eq!(cluster.faults(), [(3, NodeFault::StalledDisk)]);
+}
+
+#[test]
 fn a_disk_that_stalls_again_at_once_stays_out_longer() {
     let mut cluster = Cluster::new(3, 0);
     for write in 0..2 {

@@ -64,6 +64,12 @@ impl Controller {
         self.running.links.links.lock().is_disk_full = is_full;
     }
 
+    /// Records whether the device of the metadata log completes writes, so that a slow one does not count as hung.
+    #[doc(hidden)]
+    pub fn report_busy_disk(&self, is_busy: bool) {
+        self.running.links.links.lock().stall.set_busy(is_busy);
+    }
+
     pub(super) fn start_links(&self, node_id: i32, timeout: Duration) {
         *self.running.links.links.lock() = Links::new(node_id, timeout.max(self.running.election_timeout));
     }

@@ -41,6 +41,7 @@ use goatq_storage::log_dir::LogDir;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
+use super::device::Device;
 use super::error::StartError;
 use super::listeners::Bound;
 use super::network::{limits, net_config};
@@ -195,7 +196,8 @@ pub(super) async fn start_controller(
     if !config.quorum.is_controller {
         spawn_poller(starting, config, &own_endpoints(config, addresses), peers.clone(), controller.clone());
     }
-    let report = report_problems(controller.clone(), dirs.metadata.clone(), starting.health.clone());
+    let device = Device::of(dirs.metadata.path(), starting.offload);
+    let report = report_problems(controller.clone(), dirs.metadata.clone(), device, starting.health.clone());
     starting.spawn_until_cancelled(report);
     Ok((controller, peers))
 }
@@ -274,9 +276,10 @@ pub(super) fn metadata_storage(disk: Arc<dyn Disk>, dirs: &OpenDirs, offload: Of
 }
 
 /// Keeps the health output current, also while the start waits for a quorum.
-async fn report_problems(controller: Controller, metadata: Arc<LogDir>, health: Arc<Health>) {
+async fn report_problems(controller: Controller, metadata: Arc<LogDir>, mut device: Device, health: Arc<Health>) {
     loop {
         tokio::time::sleep(HEALTH_INTERVAL).await;
+        controller.report_busy_disk(device.is_busy());
         controller.report_full_disk(!metadata.health().has_space() || metadata.health().is_exhausted());
         health.set_problems("quorum", controller.problems().into_iter().map(Problem::degraded).collect());
     }

@@ -13,6 +13,7 @@ use goatq_runtime::threads::workers::Workers;
 use goatq_storage::log_dir::LogDir;
 
 use super::ballast;
+use super::device::Device;
 use super::start::StartupContext;
 use super::storage::OpenDirs;
 
@@ -27,11 +28,13 @@ pub(super) fn start(starting: &StartupContext, dirs: &OpenDirs, workers: &Arc<Wo
     }
     let threads = (background.clone(), starting.offload);
     let mut watch = StallWatch::new(dirs.all(), starting.config.stall_timeout(), workers.clone(), threads);
+    let mut devices: Vec<_> = dirs.all().iter().map(|dir| Device::of(dir.path(), starting.offload)).collect();
     let (node_id, health, dirs) = (starting.config.current().identity.node_id, starting.health.clone(), dirs.clone());
     background.spawn(async move {
         loop {
             tokio::time::sleep(SAMPLE_INTERVAL).await;
-            watch.sample();
+            let are_busy: Vec<_> = devices.iter_mut().map(Device::is_busy).collect();
+            watch.sample(&are_busy);
             health.set_problems("disks", problems(node_id, &dirs, &watch));
         }
     });

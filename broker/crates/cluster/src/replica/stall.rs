@@ -73,10 +73,13 @@ impl StallWatch {
         Self { dirs, threads, workers, background, pool: (offload == Offload::Threads).then(Handle::current) }
     }
 
-    /// Updates the state of every directory. Call it every [`SAMPLE_INTERVAL`].
-    pub fn sample(&mut self) {
+    /// Updates the state of every directory. Call it every [`SAMPLE_INTERVAL`]. `are_busy` says for each directory
+    /// whether its device has completed a write since the last call.
+    pub fn sample(&mut self, are_busy: &[bool]) {
+        debug_assert_eq!(are_busy.len(), self.dirs.len());
         let mut any_old_work = false;
-        for (dir, probed) in &mut self.dirs {
+        for ((dir, probed), is_busy) in self.dirs.iter_mut().zip(are_busy) {
+            probed.rule.set_busy(*is_busy);
             let has_old_work = dir.health().stall().has_old_work();
             any_old_work |= has_old_work;
             if let Some(token) = probed.sample(has_old_work) {

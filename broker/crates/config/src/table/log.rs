@@ -28,7 +28,8 @@ keys! { pub(super) KEYS:
         "Free space reserve as a percentage of the disk. The smaller of this and log.dir.reserve.bytes applies.";
     "log.dir.stall.timeout.ms" Int Some("5000"), Medium ReadOnly AtLeast(0), Honoured
         "A log directory whose disk takes this long to sync a small file is stalled: in-sync replicas take over its \
-         partitions until it has been well for twice this time. 0 turns the check off.";
+         partitions until it has been well for twice this time. A disk that completes other writes gets four times \
+         as long. 0 turns the check off.";
     "log.dirs" List None, High ReadOnly Any, Honoured
         "Comma-separated data directories. Each partition is stored in one of them.";
     "log.durability" Text Some("fsync"), High Cluster OneOf(&["fsync", "page-cache"]), Honoured
