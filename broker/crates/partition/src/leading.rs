@@ -314,6 +314,11 @@ impl Partition {
         let Some(mut leader) = self.leader.try_lock_for(timeout) else { return };
         let log_end = self.log().log_end_offset();
         let effects = leader.as_mut().map(|leader| leader.on_tick(log_end, status, now));
+        if let Some(proposal) = effects.as_ref().and_then(|effects| effects.proposal.as_ref())
+            && proposal.isr.iter().all(|(id, _)| *id != self.context.node_id)
+        {
+            tracing::warn!(partition = ?self, "giving up the leadership: this disk has not synced what the followers have");
+        }
         self.apply_effects(leader, effects);
     }
 

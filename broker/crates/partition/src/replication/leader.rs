@@ -12,8 +12,8 @@
 //! fetched with its current broker epoch (KIP-903). Both changes are proposals, which the controller decides; see
 //! `isr.rs`.
 //!
-//! A single stuck replica leaves sooner if enough others remain: a leader or follower is removed if it syncs nothing for
-//! a quarter of the lag time, while all other ISR members have more. If it is the leader, one of the others takes over.
+//! A single stuck replica leaves sooner if enough others remain: a follower is removed if it syncs nothing for a quarter
+//! of the lag time, while all other ISR members have more. The leader has two thirds, and then another takes over.
 //! A follower that still fetches is not stuck: on a full link, its partitions take turns in the responses.
 //!
 //! The state lives for one leader epoch. A deposed leader drops it, which fails all its waiters.
@@ -155,7 +155,7 @@ struct Straggler {
     since: Duration,
 }
 
-/// A straggler leaves the ISR after `replica.lag.time.max.ms` divided by this.
+/// A stuck follower leaves the ISR after `replica.lag.time.max.ms` divided by this.
 const STRAGGLER_LAG_DIVISOR: u32 = 4;
 
 impl Leader {
@@ -385,14 +385,18 @@ impl Leader {
         };
         let alone = end < target_offset && ends.len() > self.needed_in_sync();
         match self.straggler.filter(|straggler| alone && straggler.node == node && straggler.end == end) {
-            Some(straggler) => {
-                (now.saturating_sub(straggler.since) >= self.max_lag / STRAGGLER_LAG_DIVISOR).then_some(node)
-            }
+            Some(straggler) => (now.saturating_sub(straggler.since) >= self.straggler_timeout(node)).then_some(node),
             None => {
                 self.straggler = alone.then_some(Straggler { node, end, since: now });
                 None
             }
         }
+    }
+
+    /// The leader has longer, because its handover loses records that were sent with `acks=0` or `acks=1`. At the
+    /// defaults, it still leaves before its producers' requests time out.
+    fn straggler_timeout(&self, id: i32) -> Duration {
+        if id == self.node { self.max_lag / 3 * 2 } else { self.max_lag / STRAGGLER_LAG_DIVISOR }
     }
 
     /// Returns a replica's known durable end offset.

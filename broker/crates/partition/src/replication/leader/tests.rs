@@ -104,12 +104,12 @@ fn leader_with_slow_disk_leaves_the_isr() {
     assert_eq!(leader.on_tick(20, |_| KNOWN, at(20)).proposal, None);
     leader.on_durable(16);
     assert_eq!(leader.on_tick(20, |_| KNOWN, at(25)).proposal, None);
-    assert_eq!(leader.on_tick(20, |_| KNOWN, at(28)).proposal, None, "it has made progress");
-    let sent = leader.on_tick(20, |_| KNOWN, at(33)).proposal.expect("7.5 seconds have passed since then");
+    assert_eq!(leader.on_tick(20, |_| KNOWN, at(44)).proposal, None, "it has made progress");
+    let sent = leader.on_tick(20, |_| KNOWN, at(45)).proposal.expect("20 seconds have passed since then");
     assert_eq!(sent.isr, [(2, 5), (3, 5)]);
     // The leader still counts toward the high watermark until the controller agrees.
     assert_eq!(leader.high_watermark(), 16);
-    assert_eq!(leader.on_tick(20, |_| KNOWN, at(34)).proposal, None);
+    assert_eq!(leader.on_tick(20, |_| KNOWN, at(46)).proposal, None);
 }
 
 #[test]
@@ -156,13 +156,13 @@ fn a_slow_leader_stays_where_others_are_too_few() {
     for id in [2, 3] {
         drop(leader.on_fetch(fetch(id, 20), 20, KNOWN, at(1)));
     }
-    assert_eq!([5, 15].map(|seconds| leader.on_tick(20, |_| KNOWN, at(seconds)).proposal), [None, None]);
+    assert_eq!([5, 30].map(|seconds| leader.on_tick(20, |_| KNOWN, at(seconds)).proposal), [None, None]);
     let _ = leader.on_min_insync(2);
-    assert_eq!(leader.on_tick(20, |_| KNOWN, at(20)).proposal, None);
+    assert_eq!(leader.on_tick(20, |_| KNOWN, at(35)).proposal, None);
     // The leader also stays if a follower is not eligible to lead.
     let stopping = Some(BrokerStatus { epoch: 5, may_join: false });
-    assert_eq!(leader.on_tick(20, |_| stopping, at(30)).proposal, None);
-    assert!(leader.on_tick(20, |_| KNOWN, at(30)).proposal.is_some());
+    assert_eq!(leader.on_tick(20, |_| stopping, at(55)).proposal, None);
+    assert!(leader.on_tick(20, |_| KNOWN, at(55)).proposal.is_some());
 }
 
 proptest! {
