@@ -27,8 +27,6 @@ from upgrade.load import PARTITIONS, SINK, SOURCE, Load
 
 # Metadata entries between two snapshots.
 SNAPSHOT_INTERVAL = 5_000
-# Metadata changes in flight.
-WRITERS = 20
 
 
 def snapshots(node: Node) -> set[Path]:
@@ -65,7 +63,6 @@ class Cluster:
         }
         self.observer = Node(folder / "node-4", shared | observer)
         self.admin = AdminClient({"bootstrap.servers": ",".join(self.brokers), "log_level": 0})
-        self.writers = [AdminClient({"bootstrap.servers": self.brokers[0], "log_level": 0}) for _ in range(WRITERS)]
 
     def start(self) -> None:
         for node in self.nodes:
@@ -77,18 +74,16 @@ class Cluster:
         ).values():
             result.result()
         # Most entries up to the first snapshot are written now, which is faster than under load.
-        for _ in range((SNAPSHOT_INTERVAL - 200) // WRITERS):
-            self.append_metadata_entries()
+        for _ in range(SNAPSHOT_INTERVAL - 200):
+            self.append_metadata_entry()
 
-    def append_metadata_entries(self) -> None:
-        results = []
-        for writer in self.writers:
-            self.retention_ms += 1
-            value = ConfigEntry("retention.ms", str(self.retention_ms), incremental_operation=AlterConfigOpType.SET)
-            resource = ConfigResource(ResourceType.TOPIC, SINK, incremental_configs=[value])
-            results.append(writer.incremental_alter_configs([resource])[resource])
+    def append_metadata_entry(self) -> None:
+        """Makes one change and waits for it, because the controller batches concurrent changes into one entry."""
+        self.retention_ms += 1
+        value = ConfigEntry("retention.ms", str(self.retention_ms), incremental_operation=AlterConfigOpType.SET)
+        resource = ConfigResource(ResourceType.TOPIC, SINK, incremental_configs=[value])
         # A change that fails during an election is simply followed by the next one.
-        wait(results)
+        wait(self.admin.incremental_alter_configs([resource]).values())
 
     def is_in_sync(self) -> bool:
         topics = self.admin.list_topics(timeout=10).topics.values()
@@ -126,11 +121,10 @@ class Cluster:
         for change in created, UserScramCredentialDeletion("ada", mechanism):
             self.admin.alter_user_scram_credentials([change])["ada"].result()
         earlier = [snapshots(node) for node in self.nodes]
-        # A busy controller batches the changes of a round into one entry.
         for _ in range(2 * SNAPSHOT_INTERVAL):
             if all(snapshots(node) - known for node, known in zip(self.nodes, earlier)):
                 return
-            self.append_metadata_entries()
+            self.append_metadata_entry()
         raise AssertionError("the nodes wrote no snapshot")
 
 
