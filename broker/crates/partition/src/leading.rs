@@ -317,7 +317,10 @@ impl Partition {
         if let Some(proposal) = effects.as_ref().and_then(|effects| effects.proposal.as_ref())
             && proposal.isr.iter().all(|(id, _)| *id != self.context.node_id)
         {
-            tracing::warn!(partition = ?self, "giving up the leadership: this disk has not synced what the followers have");
+            tracing::warn!(
+                partition = ?self,
+                "giving up the leadership: this disk has not synced what the followers have"
+            );
         }
         self.apply_effects(leader, effects);
     }

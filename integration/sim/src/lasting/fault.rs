@@ -96,6 +96,11 @@ impl Fault {
         }
     }
 
+    /// Whether the fault keeps just two brokers from replicating, so that neither can be blamed and fenced.
+    pub(crate) fn cuts_one_broker_link(self) -> bool {
+        matches!(self.kind, Kind::Blocked(Calls::To(_) | Calls::From(_) | Calls::Between(_), Some(PORT) | None, _))
+    }
+
     /// The firewall rules that make up the fault.
     pub(crate) fn rules(self) -> Vec<Rule> {
         let (calls, port, action) = match self.kind {

@@ -1,7 +1,7 @@
 //! A run with lasting faults, at default timeouts. It checks the cluster while the fault lasts.
 //!
 //! 1. The cluster starts, and takes writes on every partition.
-//! 2. The fault begins. Writes and metadata changes may pause for [`DEADLINE`].
+//! 2. The fault begins. Writes and metadata changes may pause for [`DEADLINE`] or [`LINK_DEADLINE`].
 //! 3. From then on they must succeed, and the controller, the leaders and the fenced brokers must stay the same.
 //! 4. The clients are cut off, and the nodes must send and log little.
 //! 5. The fault ends, the cluster recovers and the usual final checks run.
@@ -32,6 +32,8 @@ const TICK: Duration = Duration::from_millis(10);
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a fault may keep the healthy nodes from their work.
 const DEADLINE: Duration = Duration::from_secs(15);
+/// The same for a cut link between two brokers. The leader has to wait until the follower counts as stuck.
+const LINK_DEADLINE: Duration = Duration::from_secs(30);
 /// How long the clients go on after the deadline.
 const SETTLED_LOAD: Duration = Duration::from_secs(6);
 /// How long the followers get to catch up after the last write.
@@ -151,7 +153,9 @@ impl Run {
         self.expected.faults.clone().into_iter().for_each(|fault| self.inject(fault));
         self.is_faulty = true;
         let began = self.now();
-        self.run_for(DEADLINE, |_| Ok(()))?;
+        let is_link_cut = self.expected.faults.iter().any(|fault| fault.cuts_one_broker_link());
+        let deadline = if is_link_cut { LINK_DEADLINE } else { DEADLINE };
+        self.run_for(deadline, |_| Ok(()))?;
         self.check_progress(began)?;
 
         let roles = self.expected.roles(&self.simulation.nodes());
@@ -159,7 +163,7 @@ impl Run {
         self.expected.check_fencing(&roles)?;
         self.settled = Some(roles);
         self.run_for(SETTLED_LOAD, Self::check_roles)?;
-        self.check_progress(began + DEADLINE)?;
+        self.check_progress(began + deadline)?;
 
         self.network.lock().add_rule(Rule { caller: Some(CLIENTS), callee: None, port: None, action: Action::Reject });
         self.run_for(WIND_DOWN, Self::check_roles)?;
@@ -210,7 +214,7 @@ impl Run {
         }
     }
 
-    /// Checks that writes and metadata changes have succeeded after `since`, and have not paused for [`DEADLINE`].
+    /// Checks that writes and metadata changes have succeeded after `since`.
     fn check_progress(&self, since: Duration) -> Result<(), String> {
         let image = self.expected.image(&self.simulation.nodes());
         let history = self.simulation.shared.history.borrow();

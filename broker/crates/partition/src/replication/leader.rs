@@ -12,8 +12,8 @@
 //! fetched with its current broker epoch (KIP-903). Both changes are proposals, which the controller decides; see
 //! `isr.rs`.
 //!
-//! A single stuck replica leaves sooner if enough others remain: a follower is removed if it syncs nothing for a quarter
-//! of the lag time, while all other ISR members have more. The leader has two thirds, and then another takes over.
+//! A single stuck replica leaves sooner if enough others remain: it is removed if it syncs nothing for two thirds of
+//! the lag time, while all other ISR members have more. If that is the leader, another takes over.
 //! A follower that still fetches is not stuck: on a full link, its partitions take turns in the responses.
 //!
 //! The state lives for one leader epoch. A deposed leader drops it, which fails all its waiters.
@@ -154,9 +154,6 @@ struct Straggler {
     /// When it was found there, or last fetched.
     since: Duration,
 }
-
-/// A stuck follower leaves the ISR after `replica.lag.time.max.ms` divided by this.
-const STRAGGLER_LAG_DIVISOR: u32 = 4;
 
 impl Leader {
     /// Becomes the leader of `replicas`, whose end offsets are unknown until they fetch.
@@ -385,7 +382,7 @@ impl Leader {
         };
         let alone = end < target_offset && ends.len() > self.needed_in_sync();
         match self.straggler.filter(|straggler| alone && straggler.node == node && straggler.end == end) {
-            Some(straggler) => (now.saturating_sub(straggler.since) >= self.straggler_timeout(node)).then_some(node),
+            Some(straggler) => (now.saturating_sub(straggler.since) >= self.straggler_timeout()).then_some(node),
             None => {
                 self.straggler = alone.then_some(Straggler { node, end, since: now });
                 None
@@ -393,10 +390,10 @@ impl Leader {
         }
     }
 
-    /// The leader has longer, because its handover loses records that were sent with `acks=0` or `acks=1`. At the
-    /// defaults, it still leaves before its producers' requests time out.
-    fn straggler_timeout(&self, id: i32) -> Duration {
-        if id == self.node { self.max_lag / 3 * 2 } else { self.max_lag / STRAGGLER_LAG_DIVISOR }
+    /// On a saturated disk, a healthy replica can take over ten seconds to open or move a log. At the defaults, a stuck
+    /// one still leaves before its producers' requests time out.
+    fn straggler_timeout(&self) -> Duration {
+        self.max_lag / 3 * 2
     }
 
     /// Returns a replica's known durable end offset.

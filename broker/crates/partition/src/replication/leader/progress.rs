@@ -6,10 +6,12 @@
 use std::time::Duration;
 
 use super::declining::Intake;
-use super::{BrokerStatus, FollowerFetch, STRAGGLER_LAG_DIVISOR, UNKNOWN_EPOCH};
+use super::{BrokerStatus, FollowerFetch, UNKNOWN_EPOCH};
 
 /// A replica that lags by less than `replica.lag.time.max.ms` divided by this is about to join the ISR.
 const JOIN_LAG_DIVISOR: u32 = 15;
+/// The high watermark stops waiting for a joining replica without progress after that setting divided by this.
+const PACE_LAG_DIVISOR: u32 = 4;
 
 /// The leader's offsets at the time of a fetch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -89,7 +91,7 @@ impl Follower {
     /// Returns whether the high watermark should wait for a follower outside the ISR: it is close to the log end, or
     /// within one response of the high watermark.
     pub(super) fn is_about_to_join(&self, log_end: i64, max_lag: Duration, now: Duration) -> bool {
-        let keeps_pace = self.kept_pace.is_some_and(|at| now.saturating_sub(at) <= max_lag / STRAGGLER_LAG_DIVISOR);
+        let keeps_pace = self.kept_pace.is_some_and(|at| now.saturating_sub(at) <= max_lag / PACE_LAG_DIVISOR);
         self.keeps_up(log_end, max_lag / JOIN_LAG_DIVISOR, now) || (keeps_pace && !self.was_too_slow)
     }
 

@@ -126,8 +126,8 @@ fn a_follower_whose_disk_is_slow_does_not_hold_up_the_others() {
     assert_eq!(leader.on_tick(30, |_| KNOWN, at(10)).proposal, None);
     drop(leader.on_fetch(fetch(2, 30), 30, KNOWN, at(11)));
     assert_eq!(leader.on_tick(30, |_| KNOWN, at(12)).proposal, None);
-    assert_eq!(leader.on_tick(30, |_| KNOWN, at(19)).proposal, None);
-    let sent = leader.on_tick(30, |_| KNOWN, at(20)).proposal.expect("7.5 seconds have passed");
+    assert_eq!(leader.on_tick(30, |_| KNOWN, at(31)).proposal, None);
+    let sent = leader.on_tick(30, |_| KNOWN, at(32)).proposal.expect("20 seconds have passed");
     assert_eq!(sent.isr, [(1, UNKNOWN_EPOCH), (2, 5)]);
     assert_eq!(leader.high_watermark(), 20);
     let shrunk = IsrResponse::Altered { partition_epoch: 1, isr: vec![1, 2] };
@@ -135,17 +135,17 @@ fn a_follower_whose_disk_is_slow_does_not_hold_up_the_others() {
     // The high watermark does not wait for a slow replica: this one needs eight seconds to reach the log end of its
     // previous fetch.
     leader.on_durable(40);
-    drop(leader.on_fetch(fetch(2, 40), 40, KNOWN, at(21)));
-    drop(leader.on_fetch(fetch(3, 30), 40, KNOWN, at(21)));
+    drop(leader.on_fetch(fetch(2, 40), 40, KNOWN, at(33)));
+    drop(leader.on_fetch(fetch(3, 30), 40, KNOWN, at(33)));
     assert_eq!(leader.high_watermark(), 40);
     leader.on_durable(50);
-    drop(leader.on_fetch(fetch(2, 50), 50, KNOWN, at(29)));
-    assert_eq!(leader.on_fetch(fetch(3, 40), 50, KNOWN, at(29)).map(|effects| effects.proposal), Ok(None));
+    drop(leader.on_fetch(fetch(2, 50), 50, KNOWN, at(41)));
+    assert_eq!(leader.on_fetch(fetch(3, 40), 50, KNOWN, at(41)).map(|effects| effects.proposal), Ok(None));
     assert_eq!(leader.high_watermark(), 50);
     // It does wait once the replica catches up within two seconds.
     leader.on_durable(60);
-    assert_eq!(leader.on_fetch(fetch(3, 50), 60, KNOWN, at(30)).map(|effects| effects.proposal.is_some()), Ok(true));
-    assert_eq!(leader.on_fetch(fetch(2, 60), 60, KNOWN, at(30)).map(|effects| effects.high_watermark), Ok(None));
+    assert_eq!(leader.on_fetch(fetch(3, 50), 60, KNOWN, at(42)).map(|effects| effects.proposal.is_some()), Ok(true));
+    assert_eq!(leader.on_fetch(fetch(2, 60), 60, KNOWN, at(42)).map(|effects| effects.high_watermark), Ok(None));
 }
 
 #[test]
