@@ -100,7 +100,7 @@ pub(crate) fn start(cx: RequestContext, request: ProduceRequest) -> Stage<impl F
         };
     }
     let delayed = async move {
-        let reserved = obstacles.wait(&cx).await;
+        let reserved = obstacles.wait(&cx, &request).await;
         let stage = start_append(cx, request);
         drop(reserved);
         match stage {

@@ -187,6 +187,7 @@ impl Partition {
         permit: impl FnOnce() -> Result<(), AppendError>,
     ) -> Result<Appended, AppendError> {
         self.check_not_stalled()?;
+        let appends = self.appends.lock();
         let leader = self.leader.lock();
         let Some(state) = leader.as_ref() else { return Err(AppendError::NotLeader) };
         if self.is_mirrored() {
@@ -217,6 +218,7 @@ impl Partition {
             self.log_end.advance(self.log().log_end_offset());
         }
         drop(leader);
+        drop(appends);
         // A log that does not sync treats the append as durable at once and sends no notification.
         if self.log().durable_end() > appended.last_offset {
             self.on_durable();

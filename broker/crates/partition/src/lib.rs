@@ -30,6 +30,7 @@ mod replica;
 pub mod replication;
 mod retries;
 mod sequence_gaps;
+pub mod switch;
 mod tiered;
 mod transactions;
 pub mod validate;

@@ -75,6 +75,7 @@ impl Partition {
         expected_end: i64,
         now_ms: i64,
     ) -> Result<(), AppendError> {
+        let _appends = self.appends.lock();
         let leader = self.leader.lock();
         if !self.mirrors_in(leader.as_ref(), leader_epoch) || self.is_handing_over(leader_epoch) {
             return Err(AppendError::NotLeader);
@@ -93,6 +94,7 @@ impl Partition {
 
     /// Advances the log start offset to the source's, as far as the high watermark allows.
     pub fn follow_log_start(&self, leader_epoch: i32, source_start: i64) -> Result<(), LogError> {
+        let _appends = self.appends.lock();
         let leader = self.leader.lock();
         let start = source_start.min(self.high_watermark());
         if self.is_tiered() {

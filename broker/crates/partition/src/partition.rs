@@ -5,7 +5,8 @@
 //!
 //! Locking: the follower lock is held while appending the leader's records or truncating. The leader lock is held
 //! during an append, so that no append races with a leadership change. A new assignment takes both, in that order, and
-//! the log's own locks nest inside them. Readers take neither; they use published offsets.
+//! the log's own locks nest inside them. Readers take neither; they use published offsets. A
+//! [switch](crate::switch) holds the follower lock and the lock for appends, which comes between the two.
 //!
 //! A wait for a commit is tied to one leader epoch and fails when that epoch ends (invariant 3), because the offset may
 //! later be committed with a different record.
@@ -112,6 +113,9 @@ pub struct Partition {
     pub(crate) counts: Arc<TopicCounts>,
     /// `None` if this node is the leader or there is no leader.
     pub(crate) follower: Mutex<Option<Follower>>,
+    /// Held while a leader changes its log. A switch can thus keep it unchanged without the leader lock.
+    pub(crate) appends: Mutex<()>,
+    pub(crate) is_switching: AtomicBool,
     /// `None` unless this node is the leader.
     pub(crate) leader: Mutex<Option<Leader>>,
     pub(crate) is_leader: AtomicBool,
@@ -183,6 +187,8 @@ impl Partition {
             config: RwLock::new(config),
             counts,
             follower: Mutex::new(None),
+            appends: Mutex::new(()),
+            is_switching: AtomicBool::new(false),
             leader: Mutex::new(None),
             memory: ProducerMemory::of(log.resources()).unwrap_or_default(),
             verification_guards: Mutex::default(),
@@ -258,40 +264,11 @@ impl Partition {
         self.log.read().clone()
     }
 
-    /// Swaps in another log with the same records while appends and truncation are locked out. `retire` gets the old
-    /// log once new reads no longer use it. Returns `None` if the partition is closed. Blocks.
-    #[doc(hidden)]
-    pub fn replace_log<E>(
-        self: &Arc<Self>,
-        replace: impl FnOnce(&Arc<Log>) -> Result<Arc<Log>, E>,
-        retire: impl FnOnce(&Log),
-    ) -> Option<Result<(), E>> {
-        let follower = self.follower.lock();
-        let leader = self.leader.lock();
-        if self.closed.load(Ordering::Acquire) {
-            return None;
-        }
-        let old = self.log();
-        let replaced = replace(&old).map(|log| {
-            log.succeed(&old);
-            *self.log.write() = log;
-            retire(&old);
-        });
-        drop(leader);
-        drop(follower);
-        if replaced.is_ok() {
-            // The configuration may have changed since the new log was opened.
-            self.log().reconfigure(self.config().log.clone());
-            listener::listen(self);
-            self.nudge_readers();
-        }
-        Some(replaced)
-    }
-
     /// Advances the log start offset for DeleteRecords. Like an append, it waits for [`Self::replace_log`], so that the
     /// caller saves the offset in the directory that a restart will use.
     #[doc(hidden)]
     pub fn advance_start_offset(&self, offset: i64) -> Result<i64, LogError> {
+        let _appends = self.appends.lock();
         let _leader = self.leader.lock();
         self.log().advance_start_offset(offset, self.high_watermark())
     }

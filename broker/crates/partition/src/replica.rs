@@ -52,9 +52,9 @@ pub struct LeaderRecords {
 
 impl Partition {
     /// Returns the next fetch position. Returns `None` if this node is not a follower, is backing off after an error,
-    /// or has records that are not durable yet.
+    /// is switching its log, or has records that are not durable yet.
     pub fn next_fetch(&self, now: Duration) -> Option<FetchPosition> {
-        if self.is_failed() || self.is_blocked() {
+        if self.is_failed() || self.is_switching() || self.is_blocked() {
             return None;
         }
         let log = self.log();
@@ -72,7 +72,7 @@ impl Partition {
     /// Returns the position and the durable end offset for a fetch during a sync. See [`Follower::fetch_ahead`].
     #[doc(hidden)]
     pub fn fetch_ahead(&self, previous: &FetchPosition, now: Duration) -> Option<(FetchPosition, i64)> {
-        if self.is_failed() || !self.can_store() {
+        if self.is_failed() || self.is_switching() || !self.can_store() {
             return None;
         }
         let log = self.log();
@@ -108,7 +108,7 @@ impl Partition {
 
     /// Returns when this follower's error backoff ends, if it is backing off.
     pub fn fetch_paused_until(&self) -> Option<Duration> {
-        if self.is_blocked() {
+        if self.is_switching() || self.is_blocked() {
             return None;
         }
         self.follower.lock().as_ref().and_then(Follower::paused_until)

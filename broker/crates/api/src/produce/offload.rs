@@ -50,6 +50,7 @@ pub(super) async fn append_later(
 ) -> Result<Appended, AppendError> {
     if options.pace == ValidationMode::InPassing {
         charge(cost(partition, records.as_ref())).await;
+        partition.wait_for_switch().await;
         match append(partition, records.clone(), options, time, None) {
             Err(error) if needs_offload(&error) => {}
             appended => return appended,

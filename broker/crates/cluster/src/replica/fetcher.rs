@@ -30,6 +30,7 @@ use futures_util::future::join_all;
 use goatq_config::LiveConfig;
 use goatq_controller::format::Gate;
 use goatq_partition::replication::follower::FetchPosition;
+use goatq_partition::switch::SWITCH_CHECK_INTERVAL;
 use goatq_partition::{Partition, PartitionRegistry};
 use goatq_protocol::ErrorCode;
 use goatq_protocol::PartitionId;
@@ -227,19 +228,14 @@ impl LeaderFetcher {
         self.may_fetch_ahead = false;
         if fetch_positions.is_empty() && active.is_all() {
             // All partitions are backing off; a new assignment may end that early.
-            let resumes = followed.values().filter_map(|partition| partition.fetch_paused_until());
-            let resumes = resumes.filter(|at| *at > now).min();
+            let resumes = next_resumption(&followed, now);
             let backoff = self.cap_wait(resumes.map_or(self.parts.config.max_backoff, |at| at.saturating_sub(now)));
             let _ = tokio::time::timeout(backoff.max(MIN_BACKOFF), changed(&mut self.partitions)).await;
             return Ok(Round::Completed);
         }
         // A request delayed at the leader holds up partitions whose backoff expires in the meantime. There are none if
         // all partitions are in the request.
-        let resumes = if fetch_positions.len() == visited.len() {
-            None
-        } else {
-            visited.values().filter_map(|partition| partition.fetch_paused_until()).filter(|at| *at > now).min()
-        };
+        let resumes = if fetch_positions.len() == visited.len() { None } else { next_resumption(visited, now) };
         let max_wait = resumes.map_or(self.parts.config.max_wait, |at| self.parts.config.max_wait.min(at - now));
         let (awaited, wait_limit) = self.awaited_high_watermarks(visited, &fetch_positions);
         // A fetch ahead must not wait at the leader, because the acknowledgement has to follow it.
@@ -490,6 +486,14 @@ async fn changed(partitions: &mut watch::Receiver<Arc<Followed>>) {
     if partitions.changed().await.is_err() {
         std::future::pending::<()>().await;
     }
+}
+
+/// Returns when the first of the partitions that back off or switch their log may be fetched again.
+fn next_resumption(followed: &Followed, now: Duration) -> Option<Duration> {
+    let resumes = |partition: &Arc<Partition>| {
+        if partition.is_switching() { Some(now + SWITCH_CHECK_INTERVAL) } else { partition.fetch_paused_until() }
+    };
+    followed.values().filter_map(resumes).filter(|at| *at > now).min()
 }
 
 /// Returns the partitions whose log start offset is beyond the saved one, which they report.

@@ -285,7 +285,10 @@ impl Mover {
             let source = this.directories.dir_of(&work.name)?;
             work.partition.replace_log(|log| this.replace(&work, &source, log), |log| this.retire(&work, &source, log))
         };
-        match self.offload.run(replace).await {
+        let switch = moving.partition.announce_switch().await;
+        let replaced = self.offload.run(replace).await;
+        drop(switch);
+        match replaced {
             None => return Err(MoveError::Gone),
             Some(Err(MoveError::Behind)) => return Ok(false),
             Some(replaced) => replaced?,

@@ -4,6 +4,7 @@ mod disks;
 mod handover;
 mod producer_memory;
 mod sequence_gaps;
+mod switch;
 mod tiered;
 mod transactions;
 
