@@ -277,6 +277,7 @@ impl DeadLetters {
             admission: None,
             pace: ValidationMode::Thorough,
         };
+        target.wait_for_switch().await;
         let (partition, now_ms) = (target.clone(), parts.clock.wall_ms());
         let appended = parts
             .offload

@@ -78,6 +78,7 @@ async fn append_offloaded(
         if let Err(error) = partition.load_message_ids(offload, time.now_ms).await {
             return Some(Err(AppendError::Log(std::io::Error::other(error).into())));
         }
+        partition.wait_for_switch().await;
         tokio::select! {
             biased;
             () = cancel.closed() => None,

@@ -437,7 +437,12 @@ impl LeaderFetcher {
                 let bytes = data.records.as_ref().map_or(0, Records::len);
                 total_bytes += bytes;
                 self.record_bytes_in(partition, bytes, now);
-                rejected.extend(response::apply(partition, requested, data, now, now_ms));
+                if partition.is_switching() {
+                    // In this session, the leader would not repeat the offsets of the dropped response.
+                    self.session.reset();
+                } else {
+                    rejected.extend(response::apply(partition, requested, data, now, now_ms));
+                }
             }
         }
         response::apply_rejections(rejected, now, self.parts.offload).await;

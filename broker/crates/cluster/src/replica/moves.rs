@@ -336,20 +336,20 @@ impl Mover {
         // The promotion saves this state, except for what only memory holds.
         copy.inherit_state(log);
         let moves = source.moves(topic, partition).saturating_add(1);
-        let moved = moving.dir.promote_future(&moving.future, moves, request(&moving.partition), now_ms)?;
-        if moving.partition.is_replicated() {
-            // The periodic checkpoint waits for a high watermark to change.
-            let committed = moving.partition.high_watermark().min(moved.durable_end());
-            moving.dir.set_high_watermarks(std::iter::once((moved.name(), committed)));
-        }
-        Ok(moved)
+        Ok(moving.dir.promote_future(&moving.future, moves, request(&moving.partition), now_ms)?)
     }
 
-    /// Deletes the original log, which the future log has replaced.
+    /// Passes the high watermark to the new directory, and deletes the original log.
     fn retire(&self, moving: &Move, source: &LogDir, log: &Log) {
         let topic = &*moving.name.0;
         let partition = moving.name.1;
         let now_ms = self.clock.wall_ms();
+        if moving.partition.is_replicated() {
+            // The periodic checkpoint waits for a high watermark to change.
+            let moved = moving.partition.log();
+            let committed = moving.partition.high_watermark().min(moved.durable_end());
+            moving.dir.set_high_watermarks(std::iter::once((moved.name(), committed)));
+        }
         // Failures of the source directory no longer affect the partition.
         log.set_listener(Arc::new(NoListener));
         let mut entropy = self.entropy.lock();

@@ -64,7 +64,10 @@ impl Markers {
     /// See [`MarkerError`]. All errors except fencing are retriable.
     pub async fn write(&self, topic: &str, index: i32, end: &TxnEnd, time_ms: i64) -> Result<(), MarkerError> {
         let partition = self.partitions.any_by_name(topic, index).ok_or(MarkerError::NotLeader)?;
-        partition.wait_for_switch().await;
+        if partition.is_switching() {
+            // The sender retries. A marker that waited could be overtaken by its retry, and end a later transaction.
+            return Err(MarkerError::TimedOut);
+        }
         // The marker would hold its sender's connection until the timeout, and each retry would append another.
         if !partition.is_stalled() && !partition.is_mirrored() && partition.has_too_few_in_sync() {
             return Err(MarkerError::NotEnoughReplicas);

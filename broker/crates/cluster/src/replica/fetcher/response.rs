@@ -30,7 +30,7 @@ pub(super) fn apply(
     now: Duration,
     now_ms: i64,
 ) -> Option<Rejected> {
-    if requested.offset < 0 || partition.is_switching() || partition.is_blocked() {
+    if requested.offset < 0 || partition.is_blocked() {
         return None;
     }
     if data.error_code == ErrorCode::OffsetMovedToTieredStorage.code() {
