@@ -3,7 +3,6 @@ package main
 import (
 	"errors"
 	"log"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -18,7 +17,7 @@ func newFranz(servers []string) (client, error) {
 
 func (franz) consume(servers []string, group, topic string) error {
 	consumer, err := kgo.NewClient(kgo.SeedBrokers(servers...), kgo.ClientID(name), kgo.ConsumerGroup(group),
-		kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.AutoCommitInterval(time.Second),
+		kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
 		// The client takes its leader epoch only from records that it returns. Without the markers it reports
 		// data loss after a leader that wrote only aborted transactions.
 		kgo.KeepControlRecords())
