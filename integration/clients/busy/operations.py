@@ -30,8 +30,10 @@ class Watch(Load):
         self.views: dict[int, dict[str, Partition]] = {broker: {} for broker in brokers}
         self.asked_at = dict.fromkeys(brokers, 0.0)
         self.elections: dict[int, Counter[str]] = {broker: Counter() for broker in brokers}
-        # The one broker that may leave an ISR.
+        # The one broker that may leave each ISR, once. A busy broker may report that only after the restart.
         self.restarting: int | None = None
+        # Those exits so far, by the broker that has reported them and the partition.
+        self.restart_exits: set[tuple[int, str]] = set()
         self.dropped: set[str] = set()
         # Release 0.5 drops healthy followers under overload, as a leader and as a follower.
         self.old_brokers = old_brokers
@@ -52,7 +54,10 @@ class Watch(Load):
         for name, now in view.items():
             before = self.views[broker].get(name, now)
             self.elections[broker][name.split(":")[0]] += now.leader not in (before.leader, -1)
-            for node in (before.isr & now.replicas) - now.isr - {self.restarting}:
+            for node in (before.isr & now.replicas) - now.isr:
+                if node == self.restarting and (broker, name) not in self.restart_exits:
+                    self.restart_exits.add((broker, name))
+                    continue
                 exits = self.dropped_by_old if {before.leader, node} & self.old_brokers else dropped
                 exits.add(f"{name} on {node}")
         if dropped - self.dropped:
@@ -142,13 +147,13 @@ class Operator:
                 self.cluster.goatq("cluster", "elect-leaders")
 
     def restart(self, broker: int) -> None:
+        self.watch.restart_exits.clear()
         self.watch.restarting = broker
         with self.task("stop", broker):
             self.cluster.nodes[broker].stop()
         with self.task("start", broker):
             self.testbed.start(broker)
             self.watch.wait_fresh()
-        self.watch.restarting = None
         self.watch.old_brokers.discard(broker)
         with self.task("rejoin", broker):
             if not self.failures:
@@ -161,6 +166,7 @@ class Operator:
             self.set_full_rate(False)
             self.watch.wait_in_sync()
             self.set_full_rate(True)
+        self.watch.restarting = None
 
     def set_full_rate(self, is_full: bool) -> None:
         for writer in self.writers:
