@@ -1,7 +1,7 @@
 //! A run with lasting faults, at default timeouts. It checks the cluster while the fault lasts.
 //!
 //! 1. The cluster starts, and takes writes on every partition.
-//! 2. The fault begins. Writes and metadata changes may pause for [`DEADLINE`] or [`LINK_DEADLINE`].
+//! 2. The fault begins. Metadata changes may pause for [`DEADLINE`], and writes for that or [`LINK_DEADLINE`].
 //! 3. From then on they must succeed, and the controller, the leaders and the fenced brokers must stay the same.
 //! 4. The clients are cut off, and the nodes must send and log little.
 //! 5. The fault ends, the cluster recovers and the usual final checks run.
@@ -32,7 +32,7 @@ const TICK: Duration = Duration::from_millis(10);
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a fault may keep the healthy nodes from their work.
 const DEADLINE: Duration = Duration::from_secs(15);
-/// The same for a cut link between two brokers. The leader has to wait until the follower counts as stuck.
+/// How long a cut link between two brokers may pause writes. The leader waits until the follower counts as stuck.
 const LINK_DEADLINE: Duration = Duration::from_secs(30);
 /// How long the clients go on after the deadline.
 const SETTLED_LOAD: Duration = Duration::from_secs(6);
@@ -155,15 +155,18 @@ impl Run {
         let began = self.now();
         let is_link_cut = self.expected.faults.iter().any(|fault| fault.cuts_one_broker_link());
         let deadline = if is_link_cut { LINK_DEADLINE } else { DEADLINE };
-        self.run_for(deadline, |_| Ok(()))?;
-        self.check_progress(began)?;
+        self.run_for(DEADLINE, |_| Ok(()))?;
+        self.check_metadata_changes(began)?;
+        self.run_for(deadline.saturating_sub(DEADLINE), |_| Ok(()))?;
+        self.check_writes(began)?;
 
         let roles = self.expected.roles(&self.simulation.nodes());
         self.simulation.note(&format!("the deadline has passed: {roles:?}"));
         self.expected.check_fencing(&roles)?;
         self.settled = Some(roles);
         self.run_for(SETTLED_LOAD, Self::check_roles)?;
-        self.check_progress(began + deadline)?;
+        self.check_writes(began + deadline)?;
+        self.check_metadata_changes(began + deadline)?;
 
         self.network.lock().add_rule(Rule { caller: Some(CLIENTS), callee: None, port: None, action: Action::Reject });
         self.run_for(WIND_DOWN, Self::check_roles)?;
@@ -214,8 +217,8 @@ impl Run {
         }
     }
 
-    /// Checks that writes and metadata changes have succeeded after `since`.
-    fn check_progress(&self, since: Duration) -> Result<(), String> {
+    /// Checks that writes have succeeded after `since`.
+    fn check_writes(&self, since: Duration) -> Result<(), String> {
         let image = self.expected.image(&self.simulation.nodes());
         let history = self.simulation.shared.history.borrow();
         for (index, partition) in (0..).zip(load_partitions(&image)) {
@@ -225,6 +228,11 @@ impl Run {
                 return Err(format!("partition {index} took no write after {last:?}: leader {leader}, ISR {isr:?}"));
             }
         }
+        Ok(())
+    }
+
+    /// Checks that each healthy broker has completed a metadata change after `since`.
+    fn check_metadata_changes(&self, since: Duration) -> Result<(), String> {
         for node in self.topology.brokers.iter().filter(|node| self.expected.is_healthy(**node)) {
             let last = self.changes.borrow().get(node).copied().unwrap_or_default();
             if last <= since {
