@@ -16,7 +16,7 @@ import sys
 import time
 from collections import deque
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 from launcher.waiting import until
@@ -57,7 +57,9 @@ class Device:
             raise OSError(ctypes.get_errno(), "cannot mount a FUSE file; this needs root")
 
     def reply(self, request_id: int, body: bytes = b"", error: int = 0) -> None:
-        os.writev(self.fuse, [struct.pack("IiQ", 16 + len(body), -error, request_id), body])
+        # The kernel drops its open requests when the file is unmounted.
+        with suppress(FileNotFoundError):
+            os.writev(self.fuse, [struct.pack("IiQ", 16 + len(body), -error, request_id), body])
 
     def handle(self, request: memoryview) -> None:
         operation, request_id = struct.unpack_from("4xIQ", request)
