@@ -81,7 +81,7 @@ struct UnverifiedAppend {
     time: AppendTime,
 }
 
-/// Records too expensive to validate on the network thread.
+/// Records that would hold up the network thread: they are expensive to validate, or their partition switches its log.
 struct OffloadedAppend {
     response_index: ResponseIndex,
     partition: Arc<Partition>,
@@ -100,7 +100,7 @@ pub(crate) fn start(cx: RequestContext, request: ProduceRequest) -> Stage<impl F
         };
     }
     let delayed = async move {
-        let reserved = obstacles.wait(&cx, &request).await;
+        let reserved = obstacles.wait(&cx).await;
         let stage = start_append(cx, request);
         drop(reserved);
         match stage {
@@ -150,8 +150,9 @@ fn start_append(cx: RequestContext, request: ProduceRequest) -> Stage<impl Futur
     if is_complete {
         return Stage::Completed(build_reply(&cx, throttle_time_ms, responses));
     }
-    let deadline = Instant::now() + if acks == Acks::None { MAX_WAIT_WITHOUT_ACKS } else { timeout };
-    let rule = AckRule { acks, deadline, would_duplicate: acks != Acks::None && !is_idempotent };
+    let timeout = if acks == Acks::None { MAX_WAIT_WITHOUT_ACKS } else { timeout };
+    let deadline = Instant::now() + timeout;
+    let mut rule = AckRule { acks, deadline, would_duplicate: acks != Acks::None && !is_idempotent };
     let completion = async move {
         let appended_at_once = pending.len();
         pending.extend(append_remaining(&cx, acks, offloaded, time, &mut unverified, &mut responses).await);
@@ -161,6 +162,8 @@ fn start_append(cx: RequestContext, request: ProduceRequest) -> Stage<impl Futur
             pending.extend(transaction::verify_and_append(&cx, &id, acks, unverified, &mut responses).await);
         }
         if blocks_connection {
+            // As in Kafka, the timeout starts after the last append.
+            rule.deadline = Instant::now() + timeout;
             leave_room_for_followers(&cx, &pending[appended_at_once..]);
             pipeline::record_refusals(&cx, &not_appended, &responses);
         }

@@ -1,4 +1,4 @@
-//! Holds a request back before its append, while a partition changes its leader or log, or has no memory to stage it.
+//! Holds a request back before its append, while a partition changes its leader or has no memory to stage it.
 //!
 //! The connection reads nothing meanwhile, so order is kept. The request's timeout starts with the append, as in Kafka.
 
@@ -16,7 +16,6 @@ use crate::RequestContext;
 #[derive(Default)]
 pub(super) struct Obstacles {
     handing_over: Vec<Arc<Partition>>,
-    switching: Option<Arc<Partition>>,
     /// One for each log directory, so that a request takes one turn there however many partitions it has.
     lacking_room: Vec<Arc<Partition>>,
 }
@@ -37,9 +36,6 @@ impl Obstacles {
 
     fn check(&mut self, partition: &Arc<Partition>, has_response: bool, bytes: usize) {
         let shares_directory = |other: &Arc<Partition>| Arc::ptr_eq(other.log().health(), partition.log().health());
-        if partition.is_switching() && !partition.is_stalled() {
-            self.switching = Some(Arc::clone(partition));
-        }
         // Without a response, the client would not resend what has waited for the new leader.
         if has_response && partition.is_draining() {
             self.handing_over.push(Arc::clone(partition));
@@ -49,26 +45,11 @@ impl Obstacles {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.handing_over.is_empty() && self.switching.is_none() && self.lacking_room.is_empty()
+        self.handing_over.is_empty() && self.lacking_room.is_empty()
     }
 
     /// Keep the result until the append.
-    pub(super) async fn wait(mut self, cx: &RequestContext, request: &ProduceRequest) -> Option<StagedBytes> {
-        loop {
-            while let Some(partition) = self.switching {
-                partition.wait_for_switch().await;
-                self = Self::of(cx, request);
-            }
-            let reserved = self.wait_for_leaders_and_room(cx).await;
-            // A switch may have begun meanwhile.
-            self = Self::of(cx, request);
-            if self.switching.is_none() {
-                return reserved;
-            }
-        }
-    }
-
-    async fn wait_for_leaders_and_room(self, cx: &RequestContext) -> Option<StagedBytes> {
+    pub(super) async fn wait(self, cx: &RequestContext) -> Option<StagedBytes> {
         for partition in self.handing_over {
             partition.wait_for_handover().await;
         }

@@ -140,7 +140,7 @@ impl<'a> AppendStage<'a> {
         }
         admit_producer(self.cx, partition, data.records.as_ref())?;
         let cost = offload::cost(partition, data.records.as_ref());
-        let must_wait = cost > 0 && self.cost >= offload::FIRST_STAGE_COST;
+        let must_wait = partition.is_switching() || (cost > 0 && self.cost >= offload::FIRST_STAGE_COST);
         schemas::admit_producer(self.cx, partition)?;
         let options = self.acks.append_options(self.cx);
         let inline = || schemas::append_inline(self.cx, partition, data.records.clone(), options, self.time);
