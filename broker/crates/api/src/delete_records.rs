@@ -55,18 +55,14 @@ pub(crate) async fn handle(cx: &RequestContext, request: DeleteRecordsRequest) -
     let keeps_schemas = request.topics.iter().any(|topic| topic.name == SCHEMAS)
         && Box::pin(cx.node.schemas.needs_topic(SCHEMAS)).await;
     // Delete locally from every partition before waiting for any followers.
-    let pending: Vec<_> = request
-        .topics
-        .into_iter()
-        .map(|topic| {
-            let partitions: Vec<_> = topic
-                .partitions
-                .iter()
-                .map(|requested| (requested.partition_index, delete(cx, &topic.name, requested, keeps_schemas)))
-                .collect();
-            (topic.name, partitions)
-        })
-        .collect();
+    let mut pending = Vec::with_capacity(request.topics.len());
+    for topic in request.topics {
+        let mut partitions = Vec::with_capacity(topic.partitions.len());
+        for requested in &topic.partitions {
+            partitions.push((requested.partition_index, delete(cx, &topic.name, requested, keeps_schemas).await));
+        }
+        pending.push((topic.name, partitions));
+    }
     let unrecorded: Vec<_> = pending
         .iter()
         .flat_map(|(_, partitions)| partitions)
@@ -91,7 +87,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: DeleteRecordsRequest) -
     DeleteRecordsResponse { topics, ..DeleteRecordsResponse::default() }
 }
 
-fn delete(
+async fn delete(
     cx: &RequestContext,
     topic: &str,
     requested: &DeleteRecordsPartition,
@@ -102,6 +98,7 @@ fn delete(
         return Err(ErrorCode::InvalidTopicException);
     }
     let partition = find_leader_partition(cx, topic, requested.partition_index, -1)?;
+    partition.wait_for_switch().await;
     let config = partition.config();
     if (config.compact && !config.delete) || partition.is_mirrored() || (keeps_schemas && topic == SCHEMAS) {
         return Err(ErrorCode::PolicyViolation);

@@ -59,6 +59,10 @@ impl CoordinatorLog for PartitionLog {
         Ok(self.partition.end_transaction(end, now_ms).map_err(write_error)?.base_offset)
     }
 
+    fn is_paused(&self) -> bool {
+        self.partition.must_wait_for_switch()
+    }
+
     fn start_offset(&self) -> i64 {
         self.partition.log_start_offset()
     }

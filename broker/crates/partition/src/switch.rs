@@ -1,7 +1,7 @@
 //! The *switch* to a copy of the log, which ends a move between log directories.
 //!
 //! A switch locks out appends for about ten syncs, which takes seconds on a saturated disk. It is therefore announced,
-//! so that producers and fetchers can wait for it without blocking their network thread. Only the locks keep the two
+//! so that writers and fetchers can wait for it without blocking their network thread. Only the locks keep the two
 //! logs equal: a caller that misses the announcement blocks on them.
 
 use std::sync::Arc;
@@ -28,7 +28,7 @@ impl Drop for AnnouncedSwitch<'_> {
 
 #[doc(hidden)]
 impl Partition {
-    /// Holds back producers and the fetcher. Keep the result until [`Self::replace_log`] returns.
+    /// Holds back writers and the fetcher. Keep the result until [`Self::replace_log`] returns.
     pub async fn announce_switch(&self) -> AnnouncedSwitch<'_> {
         self.is_switching.store(true, Ordering::Release);
         let announced = AnnouncedSwitch(self);
@@ -41,9 +41,14 @@ impl Partition {
         self.is_switching.load(Ordering::Acquire)
     }
 
-    /// Waits until a switch has ended or the disk has stalled, which an append then reports. Cancel-safe.
+    /// Returns whether a writer should wait for a switch. On a stalled disk, its append fails at once instead.
+    pub fn must_wait_for_switch(&self) -> bool {
+        self.is_switching() && !self.is_stalled()
+    }
+
+    /// Waits while [`Self::must_wait_for_switch`]. Cancel-safe.
     pub async fn wait_for_switch(&self) {
-        while self.is_switching() && !self.is_stalled() {
+        while self.must_wait_for_switch() {
             sleep(SWITCH_CHECK_INTERVAL).await;
         }
     }

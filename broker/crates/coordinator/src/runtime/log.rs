@@ -48,6 +48,12 @@ pub trait CoordinatorLog: Send + Sync + 'static {
     /// See [`WriteError`]. Nothing is appended on error.
     fn end_transaction(&self, end: &TxnEnd, now_ms: i64) -> Result<i64, WriteError>;
 
+    /// Returns whether an append would block, as at the end of a move between log directories.
+    #[doc(hidden)]
+    fn is_paused(&self) -> bool {
+        false
+    }
+
     /// Returns the log start offset.
     fn start_offset(&self) -> i64;
 

@@ -20,6 +20,8 @@ use super::timer::TimerQueue;
 
 /// Timers per tick, which bounds how long the shard lock is held when many sessions expire together.
 const TIMERS_PER_TICK: usize = 256;
+/// How often a shard checks whether its paused log takes appends again.
+const PAUSE_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The reason a call got no response from the state machine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -122,6 +124,10 @@ pub(super) struct ShardCore<M: StateMachine> {
     timers: TimerQueue<M::Timer>,
     calls: BTreeMap<CallId, oneshot::Sender<Result<M::Response, CallError>>>,
     next_call: u64,
+    /// The requests that wait, in order, until the log is no longer paused. `max_calls` bounds them.
+    deferred: VecDeque<(CallId, M::Request)>,
+    /// When to check a paused log again. The machine gets no event while this is set.
+    paused_until: Option<Duration>,
     in_flight: VecDeque<InFlight<M>>,
     jobs: VecDeque<Job<M::Request>>,
     log_limiter: SharedLogLimiter,
@@ -139,6 +145,8 @@ impl<M: StateMachine> ShardCore<M> {
             timers: TimerQueue::new(),
             calls: BTreeMap::new(),
             next_call: 0,
+            deferred: VecDeque::new(),
+            paused_until: None,
             in_flight: VecDeque::new(),
             jobs: VecDeque::new(),
             log_limiter: SharedLogLimiter::default(),
@@ -179,6 +187,20 @@ impl<M: StateMachine> ShardCore<M> {
     fn dispatch(&mut self, request: M::Request, now: Now) -> Result<(), LeadershipLost> {
         let call = CallId(self.next_call);
         self.next_call = self.next_call.wrapping_add(1);
+        if self.is_paused() {
+            self.paused_until.get_or_insert(now.monotonic + PAUSE_CHECK_INTERVAL);
+            self.deferred.push_back((call, request));
+            return Ok(());
+        }
+        debug_assert!(self.deferred.is_empty(), "no request overtakes a deferred one");
+        self.run_request(call, request, now)
+    }
+
+    fn is_paused(&self) -> bool {
+        self.paused_until.is_some() || self.log.is_paused()
+    }
+
+    fn run_request(&mut self, call: CallId, request: M::Request, now: Now) -> Result<(), LeadershipLost> {
         self.machine.on_committed(self.log.high_watermark());
         let effects = self.machine.on_request(call, request, now);
         self.run(effects, now)
@@ -187,6 +209,10 @@ impl<M: StateMachine> ShardCore<M> {
     /// Appends and replays a transaction marker. Returns the offset the high watermark must reach for it to be
     /// committed.
     pub(super) fn end_transaction(&mut self, end: &TxnEnd, time_ms: i64) -> Result<i64, WriteError> {
+        if self.is_paused() {
+            // The marker's sender retries.
+            return Err(WriteError::TimedOut);
+        }
         let offset = self.log.end_transaction(end, time_ms)?;
         debug_assert!(offset >= self.appended, "a marker follows the records that the shard has replayed");
         self.machine.on_committed(self.log.high_watermark());
@@ -195,9 +221,18 @@ impl<M: StateMachine> ShardCore<M> {
         Ok(self.appended)
     }
 
-    /// Processes commits, due timers and write timeouts.
+    /// Processes commits, deferred requests, due timers and write timeouts.
     pub(super) fn tick(&mut self, now: Now) -> Result<(), LeadershipLost> {
+        if self.log.is_paused() {
+            self.paused_until = Some(now.monotonic + PAUSE_CHECK_INTERVAL);
+            return Ok(());
+        }
+        self.paused_until = None;
         self.run(Effects::default(), now)?;
+        // Before the timers, so that a heartbeat that has waited keeps its session.
+        for (call, request) in std::mem::take(&mut self.deferred) {
+            self.run_request(call, request, now)?;
+        }
         // Bound the loop so that a timer that keeps rescheduling itself for now cannot starve other work.
         for _ in 0..self.timers.len().min(TIMERS_PER_TICK) {
             let Some(timer) = self.timers.pop_due(now.monotonic) else { break };
@@ -219,6 +254,9 @@ impl<M: StateMachine> ShardCore<M> {
 
     /// Returns what to wait for before the next [`Self::tick`].
     pub(super) fn next_wakeup(&self) -> Wakeup {
+        if self.paused_until.is_some() {
+            return Wakeup { deadline: self.paused_until, commit: None };
+        }
         let write = self.in_flight.front();
         let deadline = self.timers.next().into_iter().chain(write.map(|waiting| waiting.deadline)).min();
         Wakeup { deadline, commit: write.map(|waiting| waiting.end) }

@@ -33,6 +33,7 @@ struct State {
     batches: Vec<Bytes>,
     end: i64,
     stalled: bool,
+    paused: bool,
     append_error: Option<WriteError>,
 }
 
@@ -57,6 +58,11 @@ impl MemoryLog {
         }
     }
 
+    /// Pauses (`true`) or resumes (`false`) appends.
+    pub(crate) fn pause(&self, paused: bool) {
+        self.state.lock().paused = paused;
+    }
+
     /// Makes every append fail with this error, or succeed again if `None`.
     pub(crate) fn fail_appends(&self, append_error: Option<WriteError>) {
         self.state.lock().append_error = append_error;
@@ -78,6 +84,7 @@ impl CoordinatorLog for MemoryLog {
 
     fn append(&self, batch: Bytes, _admission: Option<VerificationGuard>, _now_ms: i64) -> Result<i64, WriteError> {
         let mut state = self.state.lock();
+        assert!(!state.paused, "an append to a paused log blocks its thread");
         if let Some(append_error) = state.append_error {
             return Err(append_error);
         }
@@ -93,6 +100,10 @@ impl CoordinatorLog for MemoryLog {
             self.high_watermark.send_replace(state.end);
         }
         Ok(base)
+    }
+
+    fn is_paused(&self) -> bool {
+        self.state.lock().paused
     }
 
     fn start_offset(&self) -> i64 {

@@ -11,7 +11,7 @@ use tokio_util::task::TaskTracker;
 use super::log::{CoordinatorLog, WriteError};
 use super::machine::{CallId, Effects, EncodedRecord, Now, Position, RecordError, Release, StateMachine, TimerChange};
 use super::shard::{CallError, ShardLimits};
-use super::testing::MemoryLog;
+use super::testing::{MemoryLog, TestShard};
 use super::{Runtime, RuntimeParts};
 
 /// Sums numbers. The sum is its durable state.
@@ -148,6 +148,22 @@ fn timers_and_commits_complete_pending_calls() {
             });
         assert_eq!((added, read), (Ok(7), Ok(7)));
     });
+}
+
+#[test]
+fn requests_wait_for_a_paused_log_and_then_run_in_order_before_the_timers() {
+    let mut shard = TestShard::new(Adder::default);
+    let mut timer = shard.call(AdderRequest::Later);
+    shard.log.pause(true);
+    let mut first = shard.call(AdderRequest::Add(1));
+    shard.advance(Duration::from_secs(10));
+    assert!(first.try_recv().is_err());
+    shard.log.pause(false);
+    let mut second = shard.call(AdderRequest::Add(2));
+    shard.tick();
+    assert_eq!(first.try_recv(), Ok(Ok(1)));
+    assert_eq!(second.try_recv(), Ok(Ok(3)));
+    assert_eq!(timer.try_recv(), Ok(Ok(3)));
 }
 
 #[test]

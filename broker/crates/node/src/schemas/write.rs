@@ -62,6 +62,7 @@ impl Schemas {
                 if outcome.records.is_empty() {
                     return Ok(outcome.response);
                 }
+                partition.wait_for_switch().await;
                 if let Some(refusal) = self.refusal(&partition, &snapshot).await {
                     return Ok(refusal);
                 }
