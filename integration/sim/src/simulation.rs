@@ -18,6 +18,7 @@ mod network;
 mod queue;
 mod scarce;
 mod scenarios;
+mod switch;
 mod tiered;
 
 pub use backup::run_backup;
@@ -29,6 +30,7 @@ pub use lasting::run_lasting;
 pub use mirror::run_mirror;
 pub use queue::run_queue;
 pub use scarce::run_scarce;
+pub use switch::run_overlapping_switches;
 pub use tiered::run_tiered;
 
 use std::cell::Cell;

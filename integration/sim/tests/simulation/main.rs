@@ -14,6 +14,7 @@ use std::process::{Command, ExitStatus, Output};
 use goatq_sim::defect::Defect;
 use goatq_sim::hunt::expected_violation;
 use goatq_sim::operator::SCRIPT_COUNT;
+use goatq_sim::simulation::{Options, run_overlapping_switches};
 
 /// Runs the simulator at the lowest priority. It keeps every core busy, while other tests have real timeouts.
 fn simulator(arguments: &[&str]) -> String {
@@ -47,4 +48,10 @@ fn a_crash_or_another_violation_does_not_count_as_finding_a_defect() {
     assert!(!is_found(failed, "record lost\nVIOLATION liveness: timed out"));
     assert!(!is_found(panicked, "VIOLATION record lost"));
     assert!(!is_found(killed, ""));
+}
+
+#[test]
+fn a_produce_request_waits_for_each_switch_separately() {
+    let violations = run_overlapping_switches(1, Options::default()).violations;
+    assert!(violations.is_empty(), "{violations:?}");
 }
