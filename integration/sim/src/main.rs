@@ -3,7 +3,7 @@
 use std::io::IsTerminal;
 use std::process::{Command, ExitCode, Output, Stdio};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::mpsc::{self, RecvTimeoutError};
+use std::sync::mpsc::{self, Receiver, TryRecvError};
 use std::time::Duration;
 
 use anyhow::Context;
@@ -352,12 +352,22 @@ fn child(seed: u64, mode: Mode, defect: Option<Defect>) -> anyhow::Result<Output
     let _ = prlimit(Some(pid), Resource::Cpu, limit);
     let (_running, ended) = mpsc::channel::<()>();
     std::thread::spawn(move || {
-        if ended.recv_timeout(TIME_LIMIT) == Err(RecvTimeoutError::Timeout) {
+        if exceeds_time_limit(&ended) {
             eprintln!("seed {seed} has not ended after {TIME_LIMIT:?}");
             let _ = kill_process(pid, Signal::KILL);
         }
     });
     process.wait_with_output().context("failed to wait for the simulation process")
+}
+
+/// Waits until the sender is dropped or the limit has passed. It counts sleeps, because the simulator replaces this
+/// program's clock with one that stands still. A wait with a deadline would spin and never end.
+#[expect(clippy::disallowed_methods, reason = "waits outside the simulation")]
+fn exceeds_time_limit(ended: &Receiver<()>) -> bool {
+    (0..TIME_LIMIT.as_secs()).all(|_| {
+        std::thread::sleep(Duration::from_secs(1));
+        ended.try_recv() == Err(TryRecvError::Empty)
+    })
 }
 
 /// Whether to start more simulations after one fails.
