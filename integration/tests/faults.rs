@@ -12,7 +12,7 @@ use goatq_integration::faults::network;
 use goatq_integration::node;
 use goatq_integration::privileged::PrivilegedTest;
 
-/// They run at the same time and need no loop device.
+/// They need no loop device. They run one at a time, because a cluster of debug builds takes most of a core.
 const LASTING: [&str; 3] = ["controller-in-drop-active", "broker-in-reject-other", "no-metadata"];
 
 fn main() -> ExitCode {
@@ -30,12 +30,14 @@ fn run() -> anyhow::Result<()> {
     let seconds = &std::env::var("GOATQ_FAULTS").unwrap_or_else(|_| "6".to_owned());
     let rows = std::env::var("GOATQ_ROWS").unwrap_or_else(|_| "1,3,4,7".to_owned());
     let matrix = goatq_faults(&["run", "--rows", &rows, "--seconds", seconds, "--durability", "fsync", "--jobs", "2"])?;
-    let lasting = goatq_faults(&[&["lasting"], &LASTING[..]].concat())?;
+    let lasting = goatq_faults(&[&["lasting", "--jobs", "1"], &LASTING[..]].concat())?;
     anyhow::ensure!(matrix && lasting, "see above");
     Ok(())
 }
 
+/// Runs at a raised priority. The nodes have default timeouts, so they lose their quorum if other work starves them.
 fn goatq_faults(args: &[&str]) -> anyhow::Result<bool> {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_goatq-faults"));
+    let mut command = Command::new("nice");
+    command.args(["-n", "-10", env!("CARGO_BIN_EXE_goatq-faults")]);
     Ok(command.args(args).env("GOATQ", node::binary()?).status()?.success())
 }

@@ -34,7 +34,7 @@ pub struct Load {
 impl Load {
     /// Keeps requests in flight at every moment.
     pub const BUSY: Self = Self { max_pause_ms: 30, record_interval: Duration::from_millis(1) };
-    /// Lets several clusters share one core.
+    /// Lets several clusters of optimized builds share one core.
     pub const LIGHT: Self = Self { max_pause_ms: 400, record_interval: Duration::from_millis(100) };
 }
 
