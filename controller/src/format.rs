@@ -14,7 +14,7 @@ pub const FORMAT_FEATURE: &str = "goatq.format.version";
 /// The level of a cluster that has never raised it, and the only level of a node that reports none.
 pub const BASE_FORMAT_LEVEL: i16 = 1;
 /// The newest level that this build supports.
-pub const LATEST_FORMAT_LEVEL: i16 = 4;
+pub const LATEST_FORMAT_LEVEL: i16 = 5;
 /// The level from which the metadata can hold [annotations](crate::image::AnnotationsImage).
 pub const ANNOTATIONS_LEVEL: i16 = Gate::Annotations.level();
 
@@ -78,6 +78,8 @@ gates! {
     SqsTaskHandles = 4,
     /// Every controller keeps leaderships off a broker in maintenance.
     Maintenance = 4,
+    /// The settings on which leaders and the controller must agree are stored in the metadata.
+    ClusterSettings = 5,
 }
 
 /// The cluster is at a format level that this build does not support.
