@@ -14,7 +14,8 @@
 //! imbalances are tolerated.
 //!
 //! **Safety.** A partition keeps its replication factor, and its old replicas stay until the new ones are in sync
-//! (KIP-455). Leaderless partitions are not moved.
+//! (KIP-455). Leaderless partitions are not moved. The controller and the commands also test each move against what the
+//! brokers report (`safeguards`).
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -25,9 +26,14 @@ use bytestring::ByteString;
 
 use crate::image::MetadataImage;
 
+#[doc(hidden)]
+pub mod defaults;
 mod leader_racks;
+pub(crate) mod own_moves;
 mod rebalance;
 mod repair;
+#[doc(hidden)]
+pub mod safeguards;
 pub(crate) mod schedule;
 mod settings;
 mod state;
@@ -40,6 +46,7 @@ pub use schedule::{BalanceSchedule, DueWork};
 pub use settings::in_maintenance;
 pub use settings::{BalanceMode, BalanceSettings, DRAIN, MAINTENANCE, drained};
 
+use safeguards::{Hold, Safeguards};
 use state::State;
 
 /// The cluster state that the planner works from.
@@ -138,6 +145,10 @@ impl Load {
             })
         });
         Load { brokers: brokers.collect(), partitions: partitions.collect() }
+    }
+
+    fn status(&self, broker: i32) -> PlacementStatus {
+        self.brokers.get(&broker).map_or(PlacementStatus::Lost, |broker| broker.standing)
     }
 
     /// Returns whether any reassignment is in progress.
@@ -280,7 +291,7 @@ pub struct Plan {
     pub stuck: Vec<(ByteString, i32, Reason)>,
 }
 
-/// Plans the next steps toward the goals. Deterministic.
+/// Plans the next steps toward the goals, trusting every serving broker with room for a replica. Deterministic.
 pub fn plan(load: &Load, goals: Goals, limits: &Limits) -> Plan {
     plan_with_racks(load, &LeaderRacks::default(), goals, limits)
 }
@@ -288,16 +299,38 @@ pub fn plan(load: &Load, goals: Goals, limits: &Limits) -> Plan {
 /// Like [`plan`], for a cluster whose topics may prefer a rack for their leaders.
 #[doc(hidden)]
 pub fn plan_with_racks(load: &Load, leader_racks: &LeaderRacks, goals: Goals, limits: &Limits) -> Plan {
-    let mut state = State::new(load, leader_racks, limits);
-    repair::evacuate_brokers(&mut state);
+    let mut state = State::new(load, leader_racks, None, limits);
+    pursue(&mut state, goals);
+    state.plan()
+}
+
+/// Plans only the moves that the safeguards allow. Also returns why further ones are held back.
+#[doc(hidden)]
+pub fn plan_safely(
+    load: &Load,
+    leader_racks: &LeaderRacks,
+    safeguards: &Safeguards,
+    goals: Goals,
+    limits: &Limits,
+) -> (Plan, Vec<Hold>) {
+    let mut state = State::new(load, leader_racks, Some(safeguards), limits);
+    pursue(&mut state, goals);
+    let plan = state.plan();
+    // What is held back is what the planner would go on to do without the safeguards.
+    state.overruled = Some(Vec::new());
+    pursue(&mut state, goals);
+    (plan, state.overruled.unwrap_or_default())
+}
+
+fn pursue(state: &mut State<'_>, goals: Goals) {
+    repair::evacuate_brokers(state);
     if goals == Goals::Even {
-        repair::spread_over_racks(&mut state);
-        leader_racks::move_leaders(&mut state);
-        rebalance::replicas(&mut state);
-        rebalance::bytes(&mut state);
-        rebalance::leaders(&mut state);
+        state.when_steady(repair::spread_over_racks);
+        leader_racks::move_leaders(state);
+        state.when_steady(rebalance::replicas);
+        state.when_steady(rebalance::bytes);
+        state.when_steady(rebalance::leaders);
     }
-    state.into_plan()
 }
 
 // Names of the last release.

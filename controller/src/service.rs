@@ -30,7 +30,7 @@ use tokio::{
 
 pub use crate::raft::QuorumNode;
 use crate::{
-    balance::BalanceSettings,
+    balance::{BalanceSettings, own_moves::OwnMoves},
     decide::{Command, ConfigValidator, TopicDefaults},
     feature::SupportedFeatures,
     image::{Endpoint, MetadataImage, SharedImage},
@@ -64,6 +64,7 @@ pub(crate) mod open;
 mod queue;
 mod rejoin;
 mod repair;
+mod reports;
 mod restarts;
 mod restore;
 mod sessions;
@@ -75,10 +76,10 @@ pub mod voters;
 mod writer;
 
 pub use activity::{CommitTotals, QuorumActivity};
-pub use balance::{BrokerReport, DescribeUsage, Usage};
 pub use beacons::SilenceConfig;
 use calls::LeaderRequest;
 pub use clocks::CompareClock;
+pub use reports::{BrokerReport, DescribeUsage, ExtendedReport, Usage};
 pub use restarts::RecentAddresses;
 use writer::Submission;
 
@@ -332,7 +333,9 @@ struct Running {
     election_timeout: Duration,
     refused: watch::Sender<Option<Refusal>>,
     /// On the leader: the brokers' disk usage reports.
-    reports: Mutex<balance::Reports>,
+    reports: Mutex<reports::Reports>,
+    /// On the leader: locked while the balancer submits, so that no operator's reassignment gets in between.
+    own_moves: tokio::sync::Mutex<OwnMoves>,
     /// On the leader: its term, and the clock readings that nodes sent in it.
     clocks: Mutex<Option<(u64, crate::clocks::Readings)>>,
     /// Held while the membership changes.

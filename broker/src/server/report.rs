@@ -1,12 +1,14 @@
-//! Periodically reports partition sizes and free disk space to the active controller, for the balancer.
+//! Periodically reports partition sizes and this broker's profile to the active controller, for the balancer.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use goatq_controller::service::BrokerReport;
-use goatq_node::Node;
+use goatq_controller::balance::safeguards::BrokerProfile;
+use goatq_controller::service::{BrokerReport, ExtendedReport};
+use goatq_node::{Node, profile};
 use goatq_protocol::Uuid;
+use goatq_runtime::backoff::ExponentialBackoff;
 use goatq_storage::log_dir::LogDir;
 use tokio_util::sync::CancellationToken;
 
@@ -15,31 +17,68 @@ const MAX_INTERVAL: Duration = Duration::from_secs(60);
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
 /// Smaller partitions are too small to matter and are not reported.
 const MIN_REPORTED_BYTES: u64 = 64 << 10;
+/// Usable space is reported early when it has changed by this fraction, so reports get more frequent as a disk fills.
+const SPACE_CHANGE_DIVISOR: u64 = 16;
 
-/// Reports until cancelled: once per interval, and as soon as a directory fills up or has room again, because
-/// reassignments to a full broker are refused.
+/// The facts whose change does not wait for the interval.
+#[derive(PartialEq)]
+struct Urgent {
+    /// A new active controller has no reports.
+    term: i32,
+    controller: Option<i32>,
+    broker_epoch: Option<i64>,
+    full_dirs: usize,
+    /// Without the space.
+    profile: BrokerProfile,
+}
+
+struct Sample {
+    at: Duration,
+    usable_bytes: u64,
+    urgent: Urgent,
+}
+
+impl Sample {
+    fn of(node: &Node) -> Self {
+        let profile = profile::of(node);
+        let quorum = node.controller.status();
+        Self {
+            at: node.clock.monotonic(),
+            usable_bytes: profile.usable_bytes.unwrap_or(0),
+            urgent: Urgent {
+                term: quorum.term,
+                controller: quorum.leader,
+                broker_epoch: node.controller.image().brokers.get(node.id).map(|broker| broker.epoch),
+                full_dirs: node.directories.open().iter().filter(|dir| free(dir) == 0).count(),
+                profile: BrokerProfile { usable_bytes: None, next_dir_bytes: None, ..profile },
+            },
+        }
+    }
+
+    fn outdates(&self, reported: &Self, interval: Duration) -> bool {
+        self.urgent != reported.urgent
+            || self.usable_bytes.abs_diff(reported.usable_bytes) > reported.usable_bytes / SPACE_CHANGE_DIVISOR
+            || self.at.saturating_sub(reported.at) >= interval
+    }
+}
+
+/// Reports until cancelled.
 pub(crate) async fn run(node: Arc<Node>, cancel: CancellationToken) {
-    let (mut reported_at, mut reported_full) = (node.clock.monotonic(), None);
-    loop {
-        tokio::select! {
-            () = cancel.cancelled() => return,
-            () = tokio::time::sleep(MIN_INTERVAL) => {}
-        }
+    let mut reported = None;
+    let mut backoff = ExponentialBackoff::new(MIN_INTERVAL, ExponentialBackoff::BACKGROUND_REQUEST.max);
+    while cancel.run_until_cancelled(tokio::time::sleep(backoff.next_delay())).await.is_some() {
         let interval = (node.config.current().balance.interval / 2).clamp(MIN_INTERVAL, MAX_INTERVAL);
-        let full = node.directories.open().iter().filter(|dir| free(dir) == 0).count();
-        if reported_full == Some(full) && node.clock.monotonic().saturating_sub(reported_at) < interval {
-            continue;
+        let sample = Sample::of(&node);
+        if reported.as_ref().is_none_or(|reported| sample.outdates(reported, interval)) {
+            let source = node.clone();
+            let report = node.offload.run(move || report(&source)).await;
+            if let Some(Err(error)) = cancel.run_until_cancelled(node.controller.submit(report)).await {
+                tracing::debug!(%error, "failed to report partition sizes to the active controller; retrying");
+                continue;
+            }
+            reported = Some(sample);
         }
-        (reported_at, reported_full) = (node.clock.monotonic(), Some(full));
-        let source = node.clone();
-        let report = node.offload.run(move || report(&source)).await;
-        let result = tokio::select! {
-            () = cancel.cancelled() => return,
-            result = node.controller.report(report) => result,
-        };
-        if let Err(error) = result {
-            tracing::debug!(%error, "failed to report partition sizes to the active controller; retrying at the next interval");
-        }
+        backoff.reset();
     }
 }
 
@@ -48,19 +87,24 @@ fn free(dir: &Arc<LogDir>) -> u64 {
     dir.health().last_space().filter(|_| has_room).map_or(0, |space| space.available)
 }
 
-fn report(node: &Node) -> BrokerReport {
+fn report(node: &Node) -> ExtendedReport {
+    let image = node.image();
     let mut partitions: BTreeMap<Uuid, Vec<(i32, u64)>> = BTreeMap::new();
-    for partition in
-        node.partitions.all().into_iter().filter(|partition| partition.is_leader() && !partition.is_stalled())
-    {
+    let mut catching_up_bytes = 0;
+    for partition in node.partitions.all().into_iter().filter(|partition| !partition.is_stalled()) {
         let bytes = partition.log().size();
-        if bytes >= MIN_REPORTED_BYTES {
+        let assigned =
+            image.topics.any_by_id(&partition.topic_id()).and_then(|topic| topic.partition(partition.index()));
+        if assigned.is_some_and(|assigned| !assigned.isr.contains(&node.id)) {
+            catching_up_bytes += bytes;
+        } else if bytes >= MIN_REPORTED_BYTES {
             partitions.entry(partition.topic_id()).or_default().push((partition.index(), bytes));
         }
     }
-    BrokerReport {
+    let report = BrokerReport {
         id: node.id,
         free_bytes: node.directories.open().iter().map(free).sum(),
         partitions: partitions.into_iter().collect(),
-    }
+    };
+    ExtendedReport { report, profile: Some(profile::of(node)), catching_up_bytes }
 }

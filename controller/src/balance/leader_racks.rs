@@ -67,8 +67,7 @@ pub(super) fn move_leaders(state: &mut State<'_>) {
         let candidates = members.iter().copied().filter(is_preferred);
         let load = |broker: &i32| (state.preferred_of(*broker, index), state.preferred[broker].len(), *broker);
         if state.replicas[index].iter().any(is_preferred) {
-            let is_ready = |id: &i32| state.replicas[index].contains(id) && state.partition(index).in_sync.contains(id);
-            if let Some(to) = candidates.filter(is_ready).min_by_key(load) {
+            if let Some(to) = candidates.filter(|id| state.can_lead(*id, index)).min_by_key(load) {
                 state.set_preferred_leader(index, to, Reason::Racks);
             }
         } else if let Some(to) = candidates.filter(|to| state.may_move(index, first, *to)).min_by_key(load) {

@@ -227,12 +227,8 @@ pub(super) fn leaders(state: &mut State<'_>) {
 /// Picks a partition whose preferred leadership can move to `to`, which must be an in-sync replica.
 fn leader_to_move(state: &State<'_>, from: i32, to: i32) -> Option<usize> {
     let preferred = state.preferred.get(&from)?;
-    let eligible = |at: &usize| {
-        state.may_change(*at)
-            && state.replicas[*at].contains(&to)
-            && state.partition(*at).in_sync.contains(&to)
-            && !state.leaves_leader_rack(*at, from, to)
-    };
+    let eligible =
+        |at: &usize| state.may_change(*at) && state.can_lead(to, *at) && !state.leaves_leader_rack(*at, from, to);
     preferred.iter().copied().filter(eligible).max_by_key(|at| {
         let topic = signed(state.preferred_of(from, *at)) - signed(state.preferred_of(to, *at));
         (topic, Reverse(*at))

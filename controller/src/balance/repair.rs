@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{PlacementStatus, Reason, state::State};
+use super::{PlacementStatus, Reason, safeguards::Need, state::State};
 
 /// Moves replicas from lost and drained brokers to the brokers with the fewest replicas, preferring a rack that the
 /// partition does not use yet. The new replica takes the old one's position in the preference order.
@@ -22,10 +22,12 @@ pub(super) fn evacuate_brokers(state: &mut State<'_>) {
                 state.stuck(index, reason);
                 continue;
             }
-            let eligible = state.members().into_iter().filter(|broker| state.can_host(*broker, index));
+            let eligible = targets(state, index, &reason).into_iter();
             let racks: Vec<(usize, i32)> = eligible.map(|to| (state.racks_after(index, replica, to), to)).collect();
-            // Wait for a busy broker rather than accept a worse rack.
-            let most_racks = racks.iter().map(|(racks, _)| *racks).max();
+            // Wait for a broker that is busy or has yet to report, rather than accept a worse rack.
+            let unreported = state.members().into_iter().filter(|to| state.is_unreported(*to));
+            let awaited = unreported.map(|to| state.racks_after(index, replica, to));
+            let most_racks = racks.iter().map(|(racks, _)| *racks).chain(awaited).max();
             let ready = racks.iter().filter(|(racks, to)| Some(*racks) == most_racks && state.may_receive(*to));
             let best = ready.map(|(_, to)| *to).min_by_key(|to| {
                 let leaves_rack = state.leaves_leader_rack(index, replica, *to);
@@ -39,6 +41,20 @@ pub(super) fn evacuate_brokers(state: &mut State<'_>) {
             }
         }
     }
+}
+
+/// Returns the brokers that may replace a replica. A drain falls back on those that the balancer would not choose.
+fn targets(state: &State<'_>, index: usize, reason: &Reason) -> Vec<i32> {
+    // Going back to a replica that a reassignment is removing would cancel that, and it may be an operator's.
+    let would_cancel = |to: i32| {
+        let partition = state.partition(index);
+        matches!(reason, Reason::Lost(id) if partition.adding.contains(id)) && partition.in_sync.contains(&to)
+    };
+    let eligible = |need| {
+        Vec::from_iter(state.members().into_iter().filter(|to| state.can_host(*to, index, need) && !would_cancel(*to)))
+    };
+    let preferred = eligible(Need::Automatic);
+    if preferred.is_empty() { eligible(Need::of(reason)) } else { preferred }
 }
 
 /// Spreads partitions over more racks where possible.
@@ -59,7 +75,7 @@ pub(super) fn spread_over_racks(state: &mut State<'_>) {
         // Move the least preferred replica first.
         let found = state.replicas[index].iter().rev().find_map(|replica| {
             let better = |broker: &i32| {
-                state.can_host(*broker, index)
+                state.can_host(*broker, index, Need::Automatic)
                     && state.may_receive(*broker)
                     && state.racks_after(index, *replica, *broker) > current_racks
             };

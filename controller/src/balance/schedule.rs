@@ -30,6 +30,8 @@ pub struct DueWork {
 pub struct BalanceSchedule {
     fenced_since: BTreeMap<i32, Duration>,
     known: BTreeSet<i32>,
+    /// The highest broker epoch, which grows whenever a broker starts.
+    last_registration: Option<i64>,
     /// Time of the next balance check; `None` before the first poll.
     next_rebalance: Option<Duration>,
     next_leader_check: Option<Duration>,
@@ -59,6 +61,13 @@ impl BalanceSchedule {
         let known: BTreeSet<i32> = image.brokers.iter().map(|broker| broker.id).collect();
         self.may_have_orphans |= self.next_rebalance.is_none() || !known.is_superset(&self.known);
         self.known = known;
+        // Evening waits for an interval in which no broker starts, and thus for the end of a rolling change.
+        let last_registration = image.brokers.iter().map(|broker| broker.epoch).max();
+        if last_registration > self.last_registration {
+            self.last_registration = last_registration;
+            self.rebalancing = false;
+            self.next_rebalance = None;
+        }
         let next_rebalance = *self.next_rebalance.get_or_insert(now.saturating_add(settings.interval));
         // A shortened interval takes effect immediately.
         let next_rebalance = next_rebalance.min(now.saturating_add(settings.interval));
@@ -107,6 +116,13 @@ impl BalanceSchedule {
                 self.next_rebalance = Some(now.saturating_add(settings.interval));
             }
         }
+    }
+
+    /// Plans again although the metadata stays the same, because a broker's next report may allow a held repair.
+    pub(crate) fn retry_repairs(&mut self) {
+        self.idle_at = None;
+        self.may_have_orphans = true;
+        self.working = true;
     }
 
     /// Returns when to poll again if nothing changes. A change before then can wait for

@@ -1,9 +1,11 @@
 //! The replica placement that the planner updates while building a plan.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::mem::discriminant;
 
 use bytestring::ByteString;
 
+use super::safeguards::{Cause, Hold, Hosted, Need, Safeguards};
 use super::{LeaderRacks, Limits, Load, PartitionLoad, PlacementStatus, Plan, Reason, ReplicaChange};
 
 /// The cluster as it will be after the plan is executed.
@@ -11,6 +13,9 @@ pub(super) struct State<'a> {
     pub(super) load: &'a Load,
     pub(super) limits: &'a Limits,
     leader_racks: &'a LeaderRacks,
+    safeguards: Option<&'a Safeguards>,
+    /// If set, the safeguards stop no move, and their objections are collected here: one per broker and cause.
+    pub(super) overruled: Option<Vec<Hold>>,
     /// Replicas of each partition.
     pub(super) replicas: Vec<Vec<i32>>,
     /// The partitions hosted by each broker.
@@ -25,12 +30,19 @@ pub(super) struct State<'a> {
     receiving: BTreeMap<i32, usize>,
     /// The sizes of the replicas that each broker is receiving.
     incoming_bytes: BTreeMap<i32, u64>,
+    /// The part of `incoming_bytes` that this plan adds.
+    planned_bytes: BTreeMap<i32, u64>,
     changed: BTreeMap<usize, Reason>,
     stuck: Vec<(ByteString, i32, Reason)>,
 }
 
 impl<'a> State<'a> {
-    pub(super) fn new(load: &'a Load, leader_racks: &'a LeaderRacks, limits: &'a Limits) -> Self {
+    pub(super) fn new(
+        load: &'a Load,
+        leader_racks: &'a LeaderRacks,
+        safeguards: Option<&'a Safeguards>,
+        limits: &'a Limits,
+    ) -> Self {
         let mut numbers: BTreeMap<&ByteString, usize> = BTreeMap::new();
         let topics = load.partitions.iter().map(|partition| {
             let next = numbers.len();
@@ -40,6 +52,8 @@ impl<'a> State<'a> {
             load,
             limits,
             leader_racks,
+            safeguards,
+            overruled: None,
             topics: topics.collect(),
             replicas: load.partitions.iter().map(|partition| partition.replicas.clone()).collect(),
             held: load.brokers.keys().map(|id| (*id, BTreeSet::new())).collect(),
@@ -49,6 +63,7 @@ impl<'a> State<'a> {
             preferred_of: BTreeMap::new(),
             receiving: BTreeMap::new(),
             incoming_bytes: BTreeMap::new(),
+            planned_bytes: BTreeMap::new(),
             changed: BTreeMap::new(),
             stuck: Vec::new(),
         };
@@ -108,7 +123,7 @@ impl<'a> State<'a> {
     }
 
     pub(super) fn standing(&self, broker: i32) -> PlacementStatus {
-        self.load.brokers.get(&broker).map_or(PlacementStatus::Lost, |broker| broker.standing)
+        self.load.status(broker)
     }
 
     pub(super) fn rack(&self, broker: i32) -> Option<&'a ByteString> {
@@ -160,11 +175,61 @@ impl<'a> State<'a> {
     }
 
     /// Returns whether a broker is eligible to host a new replica of the partition.
-    pub(super) fn can_host(&self, broker: i32, index: usize) -> bool {
-        let Some(load) = self.load.brokers.get(&broker) else { return false };
-        let incoming = self.incoming_bytes.get(&broker).copied().unwrap_or(0);
-        let has_space = load.free_bytes.is_none_or(|free| free.saturating_sub(incoming) > self.partition(index).bytes);
-        load.standing == PlacementStatus::Serving && has_space && !self.replicas[index].contains(&broker)
+    pub(super) fn can_host(&self, broker: i32, index: usize, need: Need) -> bool {
+        self.standing(broker) == PlacementStatus::Serving
+            && !self.replicas[index].contains(&broker)
+            && (self.overruled.is_some() || self.objection(broker, index, need).is_none())
+    }
+
+    fn objection(&self, broker: i32, index: usize, need: Need) -> Option<Hold> {
+        let Some(safeguards) = self.safeguards else {
+            let incoming = self.incoming_bytes.get(&broker).copied().unwrap_or(0);
+            let free = self.load.brokers.get(&broker)?.free_bytes?.saturating_sub(incoming);
+            return (free <= self.partition(index).bytes).then_some(Hold { broker, cause: Cause::Space });
+        };
+        let hosted = Hosted {
+            replicas: self.held.get(&broker).map_or(0, BTreeSet::len),
+            bytes: self.bytes_of(broker),
+            planned_bytes: self.planned_bytes.get(&broker).copied().unwrap_or(0),
+        };
+        safeguards.may_take(self.load, self.partition(index), broker, hosted, need).err()
+    }
+
+    pub(super) fn is_unreported(&self, broker: i32) -> bool {
+        self.safeguards.is_some_and(|safeguards| !safeguards.profiles.contains_key(&broker))
+    }
+
+    /// Returns whether a broker is an in-sync replica that may become the preferred leader.
+    pub(super) fn can_lead(&self, broker: i32, index: usize) -> bool {
+        self.replicas[index].contains(&broker)
+            && self.partition(index).in_sync.contains(&broker)
+            && (self.overruled.is_some() || self.objection_to_leader(broker, index).is_none())
+    }
+
+    fn objection_to_leader(&self, broker: i32, index: usize) -> Option<Hold> {
+        self.safeguards?.may_lead(self.partition(index), broker).err()
+    }
+
+    fn overrule(&mut self, objection: Option<Hold>) {
+        if let (Some(holds), Some(new)) = (&mut self.overruled, objection)
+            && !holds.iter().any(|it| it.broker == new.broker && discriminant(&it.cause) == discriminant(&new.cause))
+        {
+            holds.push(new);
+        }
+    }
+
+    /// Pursues a goal unless the cluster is halfway through a change.
+    pub(super) fn when_steady(&mut self, goal: fn(&mut State<'_>)) {
+        let has_replicas = |broker: i32| !self.held[&broker].is_empty();
+        let unfinished = self.safeguards.and_then(|safeguards| safeguards.unfinished_change(self.load, has_replicas));
+        if unfinished.is_some() && self.overruled.is_none() {
+            return;
+        }
+        let changes = self.changed.len();
+        goal(self);
+        if self.changed.len() > changes {
+            self.overrule(unfinished);
+        }
     }
 
     /// Returns the partition's rack count if `to` replaces `from`.
@@ -181,7 +246,7 @@ impl<'a> State<'a> {
     /// Returns whether a replica may move between the two brokers for balance.
     pub(super) fn may_move(&self, index: usize, from: i32, to: i32) -> bool {
         self.may_change(index)
-            && self.can_host(to, index)
+            && self.can_host(to, index, Need::Automatic)
             && self.may_receive(to)
             && self.racks_after(index, from, to) >= self.racks_now(index)
             && !self.leaves_leader_rack(index, from, to)
@@ -190,6 +255,8 @@ impl<'a> State<'a> {
     /// Replaces replica `from` with `to`.
     pub(super) fn replace_replica(&mut self, index: usize, from: i32, to: i32, reason: Reason) {
         let Some(position) = self.replicas[index].iter().position(|replica| *replica == from) else { return };
+        self.overrule(self.objection(to, index, Need::of(&reason)));
+        *self.planned_bytes.entry(to).or_default() += self.load.partitions[index].bytes;
         self.remove_preferred(index);
         self.replicas[index][position] = to;
         self.add_preferred(index);
@@ -202,6 +269,7 @@ impl<'a> State<'a> {
     /// Makes replica `to` the preferred leader.
     pub(super) fn set_preferred_leader(&mut self, index: usize, to: i32, reason: Reason) {
         let Some(position) = self.replicas[index].iter().position(|replica| *replica == to) else { return };
+        self.overrule(self.objection_to_leader(to, index));
         self.remove_preferred(index);
         self.replicas[index].swap(0, position);
         self.add_preferred(index);
@@ -213,7 +281,7 @@ impl<'a> State<'a> {
         self.stuck.push((partition.topic.clone(), partition.partition, reason));
     }
 
-    pub(super) fn into_plan(self) -> Plan {
+    pub(super) fn plan(&self) -> Plan {
         let changes = self.changed.iter().map(|(index, reason)| {
             let partition = &self.load.partitions[*index];
             ReplicaChange {
@@ -225,6 +293,6 @@ impl<'a> State<'a> {
                 bytes: partition.bytes,
             }
         });
-        Plan { changes: changes.collect(), stuck: self.stuck }
+        Plan { changes: changes.collect(), stuck: self.stuck.clone() }
     }
 }

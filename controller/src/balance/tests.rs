@@ -4,6 +4,8 @@ use proptest::prelude::*;
 
 use super::*;
 
+mod safety;
+
 fn broker(rack: Option<u8>, standing: PlacementStatus) -> BrokerLoad {
     BrokerLoad { rack: rack.map(|rack| format!("rack-{rack}").into()), standing, free_bytes: None }
 }
@@ -369,6 +371,23 @@ mod turns {
         assert_eq!(schedule.poll(&image, &settings, s(610)).goals, Some(Goals::Even));
         let off = BalanceSettings { mode: BalanceMode::Off, restore_leaders: false, ..settings };
         assert_eq!(schedule.poll(&image, &off, s(10_000)), DueWork::default());
+    }
+
+    #[test]
+    fn a_starting_broker_postpones_evening_and_a_held_repair_is_retried() {
+        let settings = BalanceSettings::default();
+        let mut schedule = BalanceSchedule::default();
+        let mut image = image(&[(1, false)]);
+        schedule.poll(&image, &settings, s(0));
+        schedule.planned(&image, &settings, 0, false, s(0));
+        schedule.retry_repairs();
+        assert_eq!(schedule.next_wakeup(&settings, s(0)), s(5));
+        assert_eq!(schedule.poll(&image, &settings, s(5)).goals, Some(Goals::Repair));
+        schedule.planned(&image, &settings, 0, false, s(5));
+        let second = RegisterBrokerRecord { broker_id: 2, broker_epoch: 9, fenced: false, ..Default::default() };
+        replay(&mut image, &second.into()).unwrap();
+        let goals = [200, 499, 500].map(|now| schedule.poll(&image, &settings, s(now)).goals);
+        assert_eq!(goals, [None, None, Some(Goals::Even)]);
     }
 
     #[test]

@@ -106,12 +106,18 @@ pub(crate) struct PlannedReassignments {
 }
 
 impl PlannedReassignments {
-    /// Drops the partitions that have been reassigned or recreated since the plan.
+    /// Drops the partitions that have been reassigned or recreated since the plan, and the moving ones that have changed
+    /// at all: their move may be complete.
     fn drop_outdated(&mut self, current: &MetadataImage) {
         for (name, targets) in &mut self.topics {
             let placement = |image: &MetadataImage, index| {
                 let topic = image.topics.any_by_name(name)?;
-                Some((topic.id, topic.partition(index)?.target_replicas()))
+                let partition = topic.partition(index)?;
+                Some((
+                    topic.id,
+                    partition.target_replicas(),
+                    partition.is_reassigning().then_some(partition.partition_epoch),
+                ))
             };
             targets.retain(|(index, _)| placement(&self.planned_on, *index) == placement(current, *index));
         }

@@ -1,125 +1,99 @@
 //! The active controller's balancer task. Periodically and after metadata changes, it makes a plan ([`crate::balance`])
 //! and submits it as ordinary reassignments.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use bytestring::ByteString;
+use futures_util::FutureExt;
 use goatq_protocol::Uuid;
 use openraft::async_runtime::watch::WatchReceiver;
-use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use super::{Controller, SubmitError, calls::LeaderRequest};
+use super::{Controller, SubmitError, calls::LeaderRequest, reports::Reports};
 use crate::{
     balance::{
-        BalanceSchedule, BalanceSettings, DueWork, Goals, LeaderRacks, Limits, Load, Plan, ReplicaChange,
-        plan_with_racks,
+        BalanceSchedule, BalanceSettings, DueWork, LeaderRacks, Limits, Load, Plan, ReplicaChange,
+        own_moves::{Cancellation, OwnMoves},
+        plan_safely,
+        safeguards::{Cause, Hold, Safeguards},
     },
     decide::{
         elect_leaders::{ElectLeaders, Election},
         maintenance::VacateBrokers,
-        reassign::{PlannedReassignments, Target},
+        reassign::{AlterPartitionReassignments, PlannedReassignments, Reassignments, Target},
     },
-    image::SharedImage,
+    image::{ConfigKind, MetadataImage, SharedImage},
 };
 
 /// Maximum changes logged individually per plan. The remainder is logged as a count.
 const MAX_LOGGED_CHANGES: usize = 20;
 
-/// A broker's periodic report of its free space and the sizes of the partitions it leads.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct BrokerReport {
-    /// `node.id`.
-    pub id: i32,
-    /// Free disk space in bytes.
-    pub free_bytes: u64,
-    /// The index and size in bytes of each led partition, by topic. Small ones may be omitted.
-    pub partitions: Vec<(Uuid, Vec<(i32, u64)>)>,
+/// What the task remembers while this node leads.
+#[derive(Default)]
+struct Balancer {
+    term: u64,
+    schedule: BalanceSchedule,
+    /// What the last plan held back, so that retries add no log lines.
+    holds: Vec<Hold>,
 }
 
-/// Asks the active controller for the brokers' free space and for the sizes of partitions, given by topic id and index.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct DescribeUsage(pub Vec<(Uuid, i32)>);
-
-/// What the brokers last reported.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct Usage {
-    /// Free bytes by broker. Brokers that have not reported yet are omitted.
-    pub free_bytes: BTreeMap<i32, u64>,
-    /// Bytes of each requested partition, in request order; 0 if unknown.
-    pub sizes: Vec<u64>,
+/// The outcome of one round of planning.
+#[derive(Default)]
+struct Round {
+    cancellations: Vec<Cancellation>,
+    plan: Plan,
+    holds: Vec<Hold>,
+    is_moving: bool,
 }
 
-impl LeaderRequest for DescribeUsage {
-    const NAME: &'static str = "DescribeUsage";
-    type Answer = Usage;
+impl LeaderRequest for AlterPartitionReassignments {
+    const NAME: &'static str = "AlterPartitionReassignments";
+    type Answer = Reassignments;
 
-    async fn answer(self, controller: &Controller) -> Result<Usage, SubmitError> {
-        if !controller.running.is_leader() {
-            return Err(controller.not_leader());
+    /// Takes the partitions out of the balancer's hands first.
+    fn answer(self, controller: &Controller) -> impl Future<Output = Result<Reassignments, SubmitError>> + Send {
+        async move {
+            if controller.running.is_leader() {
+                let mut own = controller.running.own_moves.lock().await;
+                let image = controller.image();
+                for (topic, targets) in &self.topics {
+                    for (index, target) in targets {
+                        own.release(topic, *index, target.is_none() && is_moving(&image, topic, *index));
+                    }
+                }
+            }
+            controller.submit_once_formed(self).await
         }
-        let reports = controller.running.reports.lock();
-        let size = |key| reports.sizes.values().filter_map(|sizes| sizes.get(key)).copied().max().unwrap_or(0);
-        Ok(Usage { free_bytes: reports.free_bytes.clone(), sizes: self.0.iter().map(size).collect() })
-    }
-}
-
-/// The latest report of each broker.
-#[derive(Debug, Default)]
-pub(super) struct Reports {
-    free_bytes: BTreeMap<i32, u64>,
-    /// Partition sizes, by reporting broker.
-    sizes: BTreeMap<i32, BTreeMap<(Uuid, i32), u64>>,
-}
-
-impl Reports {
-    pub(super) fn full_brokers(&self) -> Vec<i32> {
-        self.free_bytes.iter().filter(|(_, free)| **free == 0).map(|(id, _)| *id).collect()
-    }
-
-    fn record(&mut self, report: BrokerReport) {
-        self.free_bytes.insert(report.id, report.free_bytes);
-        let sizes = report
-            .partitions
-            .into_iter()
-            .flat_map(|(topic, partitions)| partitions.into_iter().map(move |(index, bytes)| ((topic, index), bytes)));
-        self.sizes.insert(report.id, sizes.collect());
+        .boxed()
     }
 }
 
 impl Controller {
-    /// Sends the local broker's report to the active controller.
-    ///
-    /// # Errors
-    /// Fails if the controller is unreachable. This is harmless, because every report is complete.
-    pub async fn report(&self, report: BrokerReport) -> Result<(), SubmitError> {
-        self.call(report).await
-    }
-
-    /// Stores a report if this node is the leader.
-    pub(super) fn handle_report(&self, report: BrokerReport) -> Result<(), SubmitError> {
-        if !self.running.is_leader() {
-            return Err(self.not_leader());
-        }
-        self.running.reports.lock().record(report);
-        Ok(())
-    }
-
     /// Runs the balancer whenever this node is the leader.
     pub(super) async fn run_balancer(self, settings: BalanceSettings) {
         let mut stop = self.running.stop.subscribe();
         let (mut images, mut metrics) = (self.watch(), self.running.raft.server_metrics());
-        let mut schedule = None;
+        let mut balancer: Option<Balancer> = None;
         loop {
             let image = images.borrow_and_update().clone();
             let mut wake = Duration::MAX;
             if self.running.is_leader() && !image.cluster_id.is_empty() {
-                let schedule = schedule.get_or_insert_with(BalanceSchedule::default);
+                let balancer = balancer.get_or_insert_default();
+                let term = self.running.server_metrics().vote.leader_id.term;
+                if std::mem::replace(&mut balancer.term, term) != term {
+                    // An operator may have taken moves over through another controller.
+                    *self.running.own_moves.lock().await = OwnMoves::default();
+                }
                 let settings = settings.at_run_time(&image.configs);
-                self.balance_once(schedule, &image, &settings).await;
-                wake = schedule.next_wakeup(&settings, self.running.started.elapsed());
-            } else if schedule.take().is_some() {
+                self.balance_once(balancer, &image, &settings).await;
+                wake = match self.running.own_moves.lock().await.is_empty() {
+                    true => balancer.schedule.next_wakeup(&settings, self.running.started.elapsed()),
+                    false => self.running.started.elapsed() + BalanceSchedule::ACTIVE_INTERVAL,
+                };
+            } else if balancer.take().is_some() {
                 *self.running.reports.lock() = Reports::default();
             }
             let until = self.running.started.checked_add(wake);
@@ -130,7 +104,7 @@ impl Controller {
                 () = sleep_until(until) => {}
             }
             // Debounce bursts of changes.
-            if schedule.is_some() {
+            if balancer.is_some() {
                 tokio::select! {
                     _ = stop.wait_for(|stop| *stop) => return,
                     () = tokio::time::sleep(BalanceSchedule::ACTIVE_INTERVAL) => {}
@@ -139,8 +113,8 @@ impl Controller {
         }
     }
 
-    async fn balance_once(&self, schedule: &mut BalanceSchedule, image: &SharedImage, settings: &BalanceSettings) {
-        let due = schedule.poll(image, settings, self.running.started.elapsed());
+    async fn balance_once(&self, balancer: &mut Balancer, image: &SharedImage, settings: &BalanceSettings) {
+        let mut due = balancer.schedule.poll(image, settings, self.running.started.elapsed());
         if VacateBrokers::is_needed(image) {
             match self.submit_here(VacateBrokers).await {
                 Ok(partitions) => tracing::info!(partitions, "moved leaderships off brokers in maintenance"),
@@ -150,40 +124,64 @@ impl Controller {
         if due.leaders {
             self.elect_preferred_leaders(None).await;
         }
-        let Some(goals) = due.goals else { return };
-        let (planned, moving) = self.make_plan(image, settings, due, goals).await;
-        let submitted = self.execute_plan(&planned, image).await;
-        schedule.planned(image, settings, submitted, moving, self.running.started.elapsed());
+        let own = {
+            let mut own = self.running.own_moves.lock().await;
+            own.retain(|change| is_moving(image, &change.topic, change.partition));
+            if own.is_paused(settings.interval, self.running.started.elapsed()) {
+                due.goals = None;
+            }
+            own.clone()
+        };
+        let is_due = due.goals.is_some();
+        if !is_due && own.is_empty() {
+            return;
+        }
+        let round = self.plan_round(image, settings, due, own).await;
+        if !is_due || !round.cancellations.is_empty() {
+            return self.cancel_moves(round.cancellations, image).await;
+        }
+        let submitted = self.execute_plan(&round.plan, image).await;
+        let is_waiting = round.is_moving || round.holds.iter().any(|hold| hold.cause == Cause::Unreported);
+        balancer.schedule.planned(image, settings, submitted, is_waiting, self.running.started.elapsed());
+        if !round.plan.stuck.is_empty() && !round.holds.is_empty() {
+            balancer.schedule.retry_repairs();
+        }
+        for hold in round.holds.iter().filter(|hold| !balancer.holds.contains(hold)) {
+            match hold.cause {
+                Cause::Unreported | Cause::Away => tracing::info!("balancer waits, because {hold}"),
+                _ => tracing::warn!("balancer holds back moves, because {hold}. {}", hold.remedy()),
+            }
+        }
+        balancer.holds = round.holds;
     }
 
-    /// Returns a plan and whether reassignments are already in progress. Planning is slow for large clusters, so it
+    /// Finds the moves to cancel, or else plans new ones if that is due. Planning is slow for large clusters, so it
     /// runs off the serving thread.
-    async fn make_plan(
-        &self,
-        image: &SharedImage,
-        settings: &BalanceSettings,
-        due: DueWork,
-        goals: Goals,
-    ) -> (Plan, bool) {
+    async fn plan_round(&self, image: &SharedImage, settings: &BalanceSettings, due: DueWork, own: OwnMoves) -> Round {
         let (running, image, settings) = (self.running.clone(), image.clone(), settings.clone());
         let work = move || {
-            let load = {
-                let reports = running.reports.lock();
-                let size = |topic: &Uuid, index| {
-                    let reported = reports.sizes.values().filter_map(|sizes| sizes.get(&(*topic, index)));
-                    reported.copied().max().unwrap_or(0)
-                };
-                Load::of(&image, &settings, &due.lost, size, |id| reports.free_bytes.get(&id).copied())
+            let reports = running.reports.lock();
+            let size = |topic: &Uuid, index| reports.size(&image, *topic, index);
+            let load = Load::of(&image, &settings, &due.lost, size, |_| None);
+            let profiles = reports.profiles(&image);
+            drop(reports);
+            let overrides = image.configs.of_kind(ConfigKind::Topic);
+            let overrides = overrides.map(|(topic, values)| (topic.name.clone(), values.clone()));
+            let safeguards = Safeguards::new(&load, profiles, overrides.collect());
+            let cancellations = own.to_cancel(&load, &safeguards);
+            let goals = match due.goals {
+                Some(goals) if cancellations.is_empty() => goals,
+                _ => return Round { cancellations, ..Round::default() },
             };
             let limits = Limits { per_broker: settings.moves_per_broker, ..Limits::default() };
             let leader_racks = LeaderRacks::of(&image.configs);
-            let plan = plan_with_racks(&load, &leader_racks, goals, &limits);
+            let (plan, holds) = plan_safely(&load, &leader_racks, &safeguards, goals, &limits);
             for change in plan.changes.iter().take(MAX_LOGGED_CHANGES) {
                 let (ReplicaChange { topic, partition, from, to, .. }, reason) =
                     (change, leader_racks.explain(&load, change));
                 tracing::info!(%topic, partition, ?from, ?to, %reason, "balancer is reassigning partition");
             }
-            (plan, load.is_moving())
+            Round { cancellations, plan, holds, is_moving: load.is_moving() }
         };
         match self.running.offload {
             true => tokio::task::spawn_blocking(work).await.unwrap_or_default(),
@@ -202,30 +200,66 @@ impl Controller {
                 "balancer is reassigning more partitions than are logged individually"
             );
         }
+        let mut own = self.running.own_moves.lock().await;
+        let targets = plan.changes.iter().map(|change| (change, Some(change.to.clone()))).collect();
+        let Some((accepted, rejected)) = self.reassign(targets, image).await else { return 0 };
+        for change in accepted {
+            own.started(change, is_moving(image, &change.topic, change.partition));
+        }
+        drop(own);
+        self.elect_preferred_leaders(Some(reordered(plan))).await;
+        // Outdated changes count too, so that the balancer plans again.
+        plan.changes.len() - rejected
+    }
+
+    /// Cancels those of the moves that no operator has taken over in the meantime.
+    async fn cancel_moves(&self, cancellations: Vec<Cancellation>, image: &SharedImage) {
+        let mut own = self.running.own_moves.lock().await;
+        let mut targets = Vec::new();
+        for (change, reason) in cancellations.iter().filter(|(change, _)| own.contains(change)) {
+            let ReplicaChange { topic, partition, from, to, .. } = change;
+            tracing::warn!(%topic, partition, ?from, ?to, reason, "balancer is cancelling its reassignment, and pauses");
+            // Naming the old replicas also restores their order, but they must be registered.
+            let are_registered = from.iter().all(|id| image.brokers.get(*id).is_some());
+            targets.push((change, are_registered.then(|| from.clone())));
+        }
+        if !targets.is_empty()
+            && let Some((accepted, _)) = self.reassign(targets, image).await
+        {
+            accepted.iter().for_each(|change| own.release(&change.topic, change.partition, true));
+        }
+    }
+
+    /// Submits a target for each change. Returns the accepted ones and the number of rejected ones; the rest are outdated.
+    async fn reassign<'a>(
+        &self,
+        targets: Vec<(&'a ReplicaChange, Option<Vec<i32>>)>,
+        image: &SharedImage,
+    ) -> Option<(Vec<&'a ReplicaChange>, usize)> {
         let mut topics: BTreeMap<ByteString, Vec<Target>> = BTreeMap::new();
-        for change in &plan.changes {
-            topics.entry(change.topic.clone()).or_default().push((change.partition, Some(change.to.clone())));
+        let mut changes = Vec::new();
+        for (change, target) in targets {
+            topics.entry(change.topic.clone()).or_default().push((change.partition, target));
+            changes.push(change);
         }
         let command = PlannedReassignments { topics: topics.into_iter().collect(), planned_on: image.clone() };
-        let results = match self.submit_here(command).await {
-            Ok(results) => results,
-            Err(error) => {
-                tracing::debug!(%error, "balancer failed to submit reassignments");
-                return 0;
-            }
-        };
-        // Outdated changes count too, so that the balancer plans again.
-        let mut done = plan.changes.len();
+        let results = self.submit_here(command).await;
+        let results =
+            results.inspect_err(|error| tracing::debug!(%error, "balancer failed to submit reassignments")).ok()?;
+        let mut accepted = BTreeSet::new();
+        let mut rejected = 0;
         for (topic, partitions) in results {
             for (partition, result) in partitions {
                 if let Err(error) = result {
-                    done -= 1;
+                    rejected += 1;
                     tracing::warn!(%topic, partition, %error, "balancer reassignment rejected; the partition keeps its replicas");
+                } else {
+                    accepted.insert((topic.clone(), partition));
                 }
             }
         }
-        self.elect_preferred_leaders(Some(reordered(plan))).await;
-        done
+        changes.retain(|change| accepted.contains(&(change.topic.clone(), change.partition)));
+        Some((changes, rejected))
     }
 
     /// Runs preferred leader elections for these partitions, or for all if `None`.
@@ -243,6 +277,10 @@ impl Controller {
             Err(error) => tracing::debug!(%error, "preferred leader election failed"),
         }
     }
+}
+
+fn is_moving(image: &MetadataImage, topic: &str, index: i32) -> bool {
+    image.topics.any_by_name(topic).and_then(|topic| topic.partition(index)).is_some_and(|it| it.is_reassigning())
 }
 
 /// Returns the partitions whose replicas are only reordered. Their leader can change immediately.

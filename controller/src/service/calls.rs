@@ -13,13 +13,13 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::time::Instant;
 
 use super::{
-    BrokerReport, CompareClock, Controller, QuorumStatus, SubmitError,
-    balance::DescribeUsage,
+    CompareClock, Controller, QuorumStatus, SubmitError,
     beacons::BeaconCall,
     disconnects::ConfirmLoss,
     export::ReadSnapshot,
     forks::Superseded,
     format::DescribeFormat,
+    reports::{DescribeUsage, ExtendedReport},
     voters::{AddVoter, ForgetNode, RemoveVoter},
 };
 use crate::{
@@ -112,15 +112,6 @@ impl LeaderRequest for BrokerHeartbeat {
     }
 }
 
-impl LeaderRequest for BrokerReport {
-    const NAME: &'static str = "BrokerReport";
-    type Answer = ();
-
-    async fn answer(self, controller: &Controller) -> Result<(), SubmitError> {
-        controller.handle_report(self)
-    }
-}
-
 impl LeaderRequest for WantHeartbeat {
     const NAME: &'static str = "WantHeartbeat";
     type Answer = ();
@@ -189,10 +180,11 @@ calls! {
     AlterToken, CreateToken, RemoveExpiredTokens, RecordBackup,
     ConfigureWithOwner, SetMirrorOwner, SwapSqsValue,
     ChangeMirror, CreateMirror,
-    AllocateProducerIds, AlterPartition, AlterPartitionReassignments, AssignDirectories, ChangeBroker, CreateAcls,
+    AllocateProducerIds, AlterPartition, AssignDirectories, ChangeBroker, CreateAcls,
     DeleteAcls, DeleteTopics, ElectLeaders, ElectLongest, RegisterBroker, ReportLosses, UnregisterBroker;
     AlterConfigs, IncrementalAlterConfigs, CompareClock, CreatePartitions, CreateTopics, DescribeUsage, ReadSnapshot,
-    AddVoter, Announce, BrokerHeartbeat, BrokerReport, Describe, DescribeFormat, ForgetNode, LogDiverged, ProbeLog,
+    AlterPartitionReassignments, ExtendedReport,
+    AddVoter, Announce, BrokerHeartbeat, Describe, DescribeFormat, ForgetNode, LogDiverged, ProbeLog,
     BeaconCall, ConfirmLoss, RemoveVoter, RequestStop, Superseded, UpdateFeatures, WantHeartbeat
 }
 

@@ -131,6 +131,7 @@ async fn open_and_run(
         election_timeout: config.timing.election_timeout,
         refused: watch::Sender::new(None),
         reports: Mutex::default(),
+        own_moves: Default::default(),
         clocks: Default::default(),
         membership_lock: tokio::sync::Mutex::default(),
         local,

@@ -11,7 +11,7 @@ use serde::Serialize;
 
 use super::{Admin, Result, Target, check, single};
 
-const MAX_TOPICS_PER_REQUEST: usize = 500;
+pub(crate) const MAX_TOPICS_PER_REQUEST: usize = 500;
 
 #[derive(Debug, Clone)]
 pub enum Resource {

@@ -1,5 +1,6 @@
 //! Finds risks in a running cluster. This file collects the facts; the submodules hold the rules and do no I/O.
 
+mod balancer;
 pub mod integrity;
 mod nodes;
 mod passwords;
@@ -31,7 +32,7 @@ use super::topics::Topic;
 use super::{Admin, AdminError, ErrorKind, Result, Target, check, single};
 
 /// The values of [`Finding::check`].
-pub const CHECKS: [&str; 21] = [
+pub const CHECKS: [&str; 22] = [
     "quorum",
     "brokers",
     "addresses",
@@ -39,6 +40,7 @@ pub const CHECKS: [&str; 21] = [
     "partitions",
     "replication-factor",
     "racks",
+    balancer::CHECK,
     "topic-configs",
     "settings",
     "queues",
@@ -146,6 +148,8 @@ impl Admin {
             findings.extend(replication::partitions(&topics, &moves.unwrap_or_default()));
             findings.extend(replication::factors(cluster, &topics));
             findings.extend(replication::racks(cluster, &topics));
+            findings.extend(replication::missing_racks(cluster));
+            findings.extend(attempt(balancer::CHECK, balancer::check(self, &survey)).await);
             findings.extend([configs, transactions, certificates, mirrors, tiering].into_iter().flatten());
             for id in integrity::replica_holders(&topics) {
                 let silent = || Err(AdminError::new(ErrorKind::Unreachable, "it is fenced or does not respond"));

@@ -34,6 +34,7 @@ pub mod queues;
 pub mod quotas;
 pub mod redrive;
 pub mod reset;
+mod safeguards;
 pub mod schemas;
 pub mod scrub;
 pub mod survey;

@@ -2,7 +2,8 @@
 //! current problems.
 
 use goatq_auth::pairs::{Risk, risk};
-use goatq_controller::image::{AclOperation, ConfigKind, MetadataImage};
+use goatq_controller::balance::safeguards::BrokerProfile;
+use goatq_controller::image::{AclOperation, ConfigKind, MetadataImage, ResourceType};
 use goatq_protocol::ErrorCode;
 use goatq_rpc::describe_activity::{DescribeActivityResponse, NodeHealth, PasswordRisks};
 use goatq_runtime::telemetry::health::Problem;
@@ -10,6 +11,7 @@ use goatq_runtime::telemetry::metrics::activity::Activity;
 use serde::Serialize;
 
 use super::RequestContext;
+use super::common::access::CLUSTER;
 
 #[derive(Serialize)]
 struct Body<'a> {
@@ -17,6 +19,7 @@ struct Body<'a> {
     activity: &'a Activity,
     #[serde(flatten)]
     health: NodeHealth,
+    profile: BrokerProfile,
 }
 
 fn password_risks(image: &MetadataImage) -> PasswordRisks {
@@ -43,7 +46,11 @@ fn encode(cx: &RequestContext) -> Result<Vec<u8>, ErrorCode> {
     checks.retain(|_, problems| !problems.is_empty());
     let health =
         NodeHealth { node_id: node.id, metadata_offset, checks, passwords: Some(password_risks(&node.image())) };
-    serde_json::to_vec(&Body { activity: &node.metrics.activity.lock(), health })
+    let mut profile = goatq_node::profile::of(node);
+    if !cx.is_authorized(AclOperation::DescribeConfigs, ResourceType::Cluster, CLUSTER) {
+        profile.defaults.clear();
+    }
+    serde_json::to_vec(&Body { activity: &node.metrics.activity.lock(), health, profile })
         .map_err(|_| ErrorCode::UnknownServerError)
 }
 

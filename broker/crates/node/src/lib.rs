@@ -7,6 +7,7 @@
 #![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "an internal crate")]
 
 mod node;
+pub mod profile;
 pub mod schemas;
 pub mod working_memory;
 

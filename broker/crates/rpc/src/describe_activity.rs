@@ -17,7 +17,7 @@ pub struct DescribeActivityRequest {}
 #[message(key = Envelope, versions = "10002", flexible = "10002+")]
 pub struct DescribeActivityResponse {
     pub error_code: i16,
-    /// One JSON object with the fields of the broker's `Activity` and of a [`NodeHealth`].
+    /// One JSON object with the fields of the broker's `Activity` and of a [`NodeHealth`], and its `profile` for the balancer.
     pub activity: Bytes,
 }
 

@@ -65,6 +65,15 @@ pub(super) fn factors(cluster: &Cluster, topics: &[Topic]) -> Vec<Finding> {
     internal.affecting(single(true)).into_iter().chain(others.affecting(single(false))).collect()
 }
 
+pub(super) fn missing_racks(cluster: &Cluster) -> Option<Finding> {
+    if cluster.brokers.iter().all(|broker| broker.rack.is_none()) {
+        return None;
+    }
+    let summary = "some brokers have no rack, so new partitions may get several replicas in one zone";
+    Finding::new(Warning, "racks", summary, "Set broker.rack on every broker.")
+        .affecting(cluster.brokers.iter().filter(|broker| broker.rack.is_none()).map(|broker| broker.id))
+}
+
 pub(super) fn racks(cluster: &Cluster, topics: &[Topic]) -> Option<Finding> {
     let racks: BTreeMap<_, _> =
         cluster.brokers.iter().filter_map(|broker| Some((broker.id, broker.rack.as_ref()?))).collect();

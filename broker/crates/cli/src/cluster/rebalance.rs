@@ -4,7 +4,8 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
-use goatq_controller::balance::{Goals, LeaderRacks, Limits, Load, Plan, ReplicaChange, plan_with_racks};
+use goatq_controller::balance::safeguards::{Hold, Safeguards};
+use goatq_controller::balance::{Goals, LeaderRacks, Limits, Load, Plan, ReplicaChange, plan_safely};
 use goatq_protocol::ErrorCode;
 use serde_json::json;
 
@@ -46,17 +47,19 @@ pub struct Drain {
 struct Explained {
     plan: Plan,
     reasons: Vec<String>,
+    holds: Vec<Hold>,
 }
 
 impl Explained {
-    fn new(load: &Load, racks: &LeaderRacks, goals: Goals, limits: &Limits) -> Self {
-        let plan = plan_with_racks(load, racks, goals, limits);
-        Self { reasons: plan.changes.iter().map(|change| racks.explain(load, change)).collect(), plan }
+    fn new(load: &Load, racks: &LeaderRacks, safeguards: &Safeguards, goals: Goals, limits: &Limits) -> Self {
+        let (plan, holds) = plan_safely(load, racks, safeguards, goals, limits);
+        Self { reasons: plan.changes.iter().map(|change| racks.explain(load, change)).collect(), plan, holds }
     }
 
     /// Plans all changes at once.
     async fn plan(admin: &Admin, draining: &[i32], goals: Goals) -> anyhow::Result<Self> {
-        Ok(Self::new(&admin.load(draining).await?, &admin.leader_racks().await?, goals, &Limits::UNBOUNDED))
+        let load = admin.load(draining).await?;
+        Ok(Self::new(&load, &admin.leader_racks().await?, &admin.safeguards(&load).await?, goals, &Limits::UNBOUNDED))
     }
 }
 
@@ -146,7 +149,8 @@ async fn rebalance_until_done(
     let (racks, mut all_reasons) = (admin.leader_racks().await?, Vec::new());
     loop {
         let load = admin.load(draining).await?;
-        let Explained { plan, reasons } = Explained::new(&load, &racks, goals, &Limits::default());
+        let safeguards = admin.safeguards(&load).await?;
+        let Explained { plan, reasons, holds } = Explained::new(&load, &racks, &safeguards, goals, &Limits::default());
         if !plan.changes.is_empty() {
             match admin.apply_changes(&plan.changes).await {
                 Ok(()) => stale_plans = 0,
@@ -162,9 +166,9 @@ async fn rebalance_until_done(
             all_reasons.extend(reasons);
         } else if !load.is_moving() {
             progress.clear();
-            print_stuck(args, &plan);
+            print_stuck(args, &plan, &holds);
             args.note(format!("{} partitions reassigned, {} cannot be moved", changes.len(), plan.stuck.len()));
-            return Ok(Explained { plan: Plan { changes, ..plan }, reasons: all_reasons });
+            return Ok(Explained { plan: Plan { changes, ..plan }, reasons: all_reasons, holds });
         }
         let moves = admin.reassignments().await?;
         let left = size(admin.bytes_to_copy(&moves).await?);
@@ -184,7 +188,7 @@ fn is_stale_plan(code: ErrorCode) -> bool {
 fn print_plan(args: &ClientArgs, explained: &Explained) -> anyhow::Result<ExitCode> {
     let plan = &explained.plan;
     print_changes(args, &plan.changes, &explained.reasons);
-    print_stuck(args, plan);
+    print_stuck(args, plan, &explained.holds);
     let moved = plan.changes.iter().filter(|change| !change.is_order());
     let mib = moved.clone().map(|change| change.bytes).sum::<u64>() >> 20;
     let (changes, moves, stuck) = (plan.changes.len(), moved.count(), plan.stuck.len());
@@ -192,12 +196,14 @@ fn print_plan(args: &ClientArgs, explained: &Explained) -> anyhow::Result<ExitCo
     print_json(args, explained)
 }
 
-fn print_json(args: &ClientArgs, Explained { plan, reasons }: &Explained) -> anyhow::Result<ExitCode> {
+fn print_json(args: &ClientArgs, Explained { plan, reasons, holds }: &Explained) -> anyhow::Result<ExitCode> {
     let changes = plan.changes.iter().zip(reasons).map(|(ReplicaChange { topic, partition, from, to, .. }, reason)| {
         json!({ "topic": topic, "partition": partition, "from": from, "to": to, "reason": reason })
     });
     let stuck = plan.stuck.iter().map(|(topic, partition, _)| json!({ "topic": topic, "partition": partition }));
-    args.finish(&json!({ "changes": Vec::from_iter(changes), "stuck": Vec::from_iter(stuck) }), String::new)
+    let held = holds.iter().map(|hold| json!({ "broker": hold.broker, "reason": hold.to_string() }));
+    let json = json!({ "changes": Vec::from_iter(changes), "stuck": Vec::from_iter(stuck), "held_back": Vec::from_iter(held) });
+    args.finish(&json, String::new)
 }
 
 fn print_changes(args: &ClientArgs, changes: &[ReplicaChange], reasons: &[String]) {
@@ -206,11 +212,14 @@ fn print_changes(args: &ClientArgs, changes: &[ReplicaChange], reasons: &[String
     }
 }
 
-fn print_stuck(args: &ClientArgs, plan: &Plan) {
+fn print_stuck(args: &ClientArgs, plan: &Plan, holds: &[Hold]) {
     for (topic, partition, reason) in &plan.stuck {
         args.note(format!(
             "{topic}-{partition}: stays in place although {reason}: no eligible broker is available, or the \
              partition has no leader"
         ));
+    }
+    for hold in holds {
+        args.note(escape(&format!("moves are held back, because {hold}. {}", hold.remedy())));
     }
 }
