@@ -227,7 +227,7 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} deletes nothing by age, because most nodes have not confirmed its clock."
+          summary: "{{ $labels.instance }} may keep expired records, because most nodes have not confirmed its clock."
           runbook_url: docs/operate/runbook.md#goatqclockunconfirmed
 
       - alert: GoatQCertificateExpiring

@@ -80,7 +80,7 @@ async fn append(node: &Node, topic: &str, timestamp: i64) -> (Arc<goatq_partitio
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_wrong_clock_is_named_and_deletes_by_size_only() {
+async fn a_wrong_clock_is_named_and_deletes_by_the_earlier_time() {
     let clocks: [Arc<SkewedClock>; 3] = Default::default();
     let (right, skew) = (&clocks[0], &clocks[2].1);
     skew.store(30 * DAY, Ordering::Relaxed);
@@ -89,22 +89,33 @@ async fn a_wrong_clock_is_named_and_deletes_by_size_only() {
     until("all are unfenced", || wrong.image().brokers.unfenced().count() == 3).await;
     let topic = |name| NewTopic { partitions: 3, replication_factor: 1, ..NewTopic::named(name) };
     let by_size = NewTopic { configs: vec![("retention.bytes".into(), Some("0".into()))], ..topic("by-size") };
-    wrong.submit(CreateTopics { topics: vec![topic("by-age"), by_size], validate_only: false }).await.unwrap();
-    let (by_age, old) = append(wrong, "by-age", right.wall_ms() - 8 * DAY).await;
-    for skew_ms in [30 * DAY, -30 * DAY] {
+    wrong
+        .submit(CreateTopics {
+            topics: vec![topic("expired"), topic("ahead"), topic("behind"), by_size],
+            validate_only: false,
+        })
+        .await
+        .unwrap();
+    let mut kept = Vec::new();
+    for (name, skew_ms) in [("ahead", 30 * DAY), ("behind", -30 * DAY)] {
         skew.store(skew_ms, Ordering::Relaxed);
         let problem = outlier_problem((2, skew_ms));
         until("all report the clock", || nodes.iter().all(|it| it.health().problems().contains(&problem))).await;
         assert!((wrong.clock.wall_ms() - right.wall_ms()).abs() < 30_000, "timestamps follow the majority");
+        let earlier_ms = right.wall_ms() + skew_ms.min(0);
+        kept.push(append(wrong, name, earlier_ms - 6 * DAY).await);
+        let (expired, offset) = append(wrong, "expired", earlier_ms - 8 * DAY).await;
+        until("retention.ms applies", || expired.log_start_offset() > offset).await;
         // The second deletion proves that a whole pass has run.
         for _ in 0..2 {
             let (partition, offset) = append(wrong, "by-size", right.wall_ms()).await;
             until("retention.bytes applies", || partition.log_start_offset() > offset).await;
         }
-        assert_eq!(by_age.log_start_offset(), old);
+        assert!(kept.iter().all(|(partition, offset)| partition.log_start_offset() == *offset));
     }
     skew.store(0, Ordering::Relaxed);
-    until("retention.ms applies", || by_age.log_start_offset() > old).await;
+    let (delayed, offset) = kept.pop().unwrap();
+    until("the delay ends", || delayed.log_start_offset() > offset).await;
     until("the report ends", || !nodes[2].health().problems().iter().any(|text| text.contains("clock"))).await;
     futures_util::future::join_all(nodes.into_iter().map(RunningNode::shutdown)).await;
 }

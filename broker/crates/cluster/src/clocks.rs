@@ -8,7 +8,6 @@ use goatq_controller::Controller;
 use goatq_controller::clocks::Comparison;
 use goatq_controller::service::{CompareClock, SubmitError};
 use goatq_runtime::backoff::ExponentialBackoff;
-use goatq_runtime::clock::Clock;
 use goatq_runtime::clock::checked::CheckedClock;
 use goatq_runtime::telemetry::health::{Health, Problem};
 use goatq_runtime::telemetry::metrics::encode::Metric;
@@ -117,7 +116,7 @@ pub fn outlier_problem((node_id, skew_ms): (i32, i64)) -> String {
     let direction = if skew_ms > 0 { "ahead of" } else { "behind" };
     format!(
         "the clock of node {node_id} is more than node.clock.skew.max.ms {direction} most nodes', so it deletes \
-         nothing by age and does not compact. Synchronize its clock"
+         by the earlier of the two times. Synchronize its clock"
     )
 }
 
@@ -135,8 +134,7 @@ impl Collector for ClockMetrics {
         let skew_ms = self.0.skew_ms(self.0.machine_ms()).unwrap_or(0);
         let help = "How far this node's clock is ahead of the time that most nodes last agreed on.";
         Metric::gauge(&mut encoder, "goatq_clock_skew_seconds", help)?.value(&[], skew_ms as f64 / 1000.0)?;
-        let help = "1 while this node deletes nothing by age, because most nodes have not confirmed its clock.";
-        Metric::gauge(&mut encoder, "goatq_clock_unconfirmed", help)?
-            .integer(&[], self.0.deletion_ms().is_none().into())
+        let help = "1 while most nodes have not confirmed this node's clock, which can delay deletions by age.";
+        Metric::gauge(&mut encoder, "goatq_clock_unconfirmed", help)?.integer(&[], (!self.0.is_confirmed()).into())
     }
 }

@@ -319,5 +319,5 @@ impl<M: StateMachine> Shard<M> {
 }
 
 fn now(clock: &dyn Clock) -> Now {
-    Now { monotonic: clock.monotonic(), wall_ms: clock.wall_ms(), may_expire: clock.deletion_ms().is_some() }
+    Now { monotonic: clock.monotonic(), wall_ms: clock.wall_ms(), expiry_delay_ms: clock.deletion_delay_ms() }
 }

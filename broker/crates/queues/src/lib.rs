@@ -151,7 +151,7 @@ impl Shares {
         Now {
             monotonic: self.clock.monotonic(),
             wall_ms: self.clock.wall_ms(),
-            may_expire: self.clock.deletion_ms().is_some(),
+            expiry_delay_ms: self.clock.deletion_delay_ms(),
         }
     }
 

@@ -314,11 +314,11 @@ impl Scheduler {
             }
         }
         self.events.available |= self.paused_until_ms.take_if(|until_ms| *until_ms <= now.wall_ms).is_some();
-        if now.may_expire {
-            self.window.resume_expiry();
+        if let Some(expiry_ms) = now.expiry_ms() {
+            self.window.resume_expiry(expiry_ms);
         }
         while let Some(entry) = self.window.pop_alarm(now.wall_ms) {
-            if entry.expires_ms <= now.wall_ms && !now.may_expire {
+            if entry.expires_ms <= now.wall_ms && now.expiry_ms().is_none_or(|ms| ms < entry.expires_ms) {
                 self.events.available |= self.window.defer_expiry(&entry, now.wall_ms);
             } else if entry.expires_ms <= now.wall_ms {
                 self.events.expired += 1;

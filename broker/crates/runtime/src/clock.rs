@@ -15,11 +15,17 @@ pub trait Clock: Send + Sync + 'static {
     /// Milliseconds since 1970-01-01 UTC; may jump in both directions.
     fn wall_ms(&self) -> i64;
 
-    /// Returns the wall time if it may decide that data is old enough to delete. On a node in a cluster, that requires
-    /// that most other nodes' clocks agree.
+    /// Returns the time that decides whether data is old enough to delete. On a node in a cluster, that requires that
+    /// most nodes' clocks agree. If this node's does not, it is the earlier of its time and theirs.
     #[doc(hidden)]
     fn deletion_ms(&self) -> Option<i64> {
         Some(self.wall_ms())
+    }
+
+    /// Returns how far [`Self::deletion_ms`] is behind [`Self::wall_ms`].
+    #[doc(hidden)]
+    fn deletion_delay_ms(&self) -> Option<i64> {
+        self.deletion_ms().map(|_| 0)
     }
 
     /// Like [`Self::deletion_ms`], but if no majority agrees, returns the time that all nodes' clocks have reached.

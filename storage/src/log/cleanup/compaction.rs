@@ -172,6 +172,18 @@ impl Log {
         max_message_bytes: usize,
         keeps_tombstones: bool,
     ) -> Result<Compacted, LogError> {
+        self.compact_delayed(options, max_message_bytes, (!keeps_tombstones).then_some(0))
+    }
+
+    /// Like [`Self::compact_within`], at a time that may be `delay_ms` behind. New delete horizons are that much later,
+    /// so they still hold once the clock is corrected. With `None`, no tombstone or transaction marker expires.
+    #[doc(hidden)]
+    pub fn compact_delayed(
+        &self,
+        options: CompactOptions<'_>,
+        max_message_bytes: usize,
+        delay_ms: Option<i64>,
+    ) -> Result<Compacted, LogError> {
         let _compaction = self.compaction.lock();
         let config = self.config();
         let mut done = Compacted { first_dirty_offset: self.first_dirty_offset(), ..Compacted::default() };
@@ -193,7 +205,11 @@ impl Log {
         };
         let mut throttle =
             |bytes| caller_throttle(bytes) && can_continue(&self.state.lock()) && !self.is_compaction_paused();
-        let mut cleaner = Cleaner { keeps_tombstones, ..self.cleaner(now_ms, max_message_bytes, &mut throttle) };
+        let mut cleaner = Cleaner {
+            keeps_tombstones: delay_ms.is_none(),
+            delete_retention_ms: config.delete_retention_ms.saturating_add(delay_ms.unwrap_or(0)),
+            ..self.cleaner(now_ms, max_message_bytes, &mut throttle)
+        };
         match self.compact_parts(&config, parts, &mut cleaner, map_bytes, seed) {
             Ok(Some(first_dirty)) => {
                 let mut state = self.state.lock();

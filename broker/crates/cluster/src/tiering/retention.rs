@@ -38,11 +38,12 @@ impl Tiering {
         Ok(())
     }
 
-    /// Returns `ms`, or no time limit while the clock may not decide on deletions. Then it returns `None` for a queue,
-    /// whose size limit depends on the time as well.
+    /// Returns `ms` plus the clock's delay, or no time limit while the clock may not decide on deletions. Then it
+    /// returns `None` for a queue, whose size limit depends on the time as well.
     fn applicable_ms(&self, task: &ReplicaTask, ms: i64) -> Option<i64> {
-        match self.clock.deletion_ms() {
-            Some(_) => Some(ms),
+        match self.clock.deletion_delay_ms() {
+            Some(_) if ms < 0 => Some(ms),
+            Some(delay_ms) => Some(ms.saturating_add(delay_ms)),
             None => task.partition.queue_config().is_none().then_some(-1),
         }
     }

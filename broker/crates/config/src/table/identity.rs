@@ -64,8 +64,9 @@ keys! { pub(super) KEYS:
     "metadata.max.retention.bytes" Long Some("104857600"), High ReadOnly Any, Inert OWN_METADATA_LOG;
     "metadata.max.retention.ms" Long Some("604800000"), High ReadOnly Any, Inert OWN_METADATA_LOG;
     "node.clock.skew.max.ms" Int Some("30000"), Low ReadOnly AtLeast(0), Honoured
-        "A node whose clock differs from most nodes' by more than this is reported, deletes nothing by age and takes \
-         its timestamps from the others; 0 disables this. A comparison can be off by 3 seconds on a slow network.";
+        "A node whose clock differs from most nodes' by more than this is reported, deletes by the earlier of the \
+         two times and takes its timestamps from the others; 0 disables this. A comparison can be off by 3 seconds on \
+         a slow network.";
     "node.id" Int Some("1"), High ReadOnly AtLeast(0), Honoured
         "Unique, non-negative id of this node. Reuse a lost node's id only if that node never starts again.";
     "node.silence.timeout.ms" Int Some("1250"), Medium ReadOnly AtLeast(0), Honoured

@@ -18,8 +18,15 @@ pub struct Now {
     pub monotonic: Duration,
     /// Milliseconds since the Unix epoch, for record timestamps and retention.
     pub wall_ms: i64,
-    /// Whether `wall_ms` may decide that something has expired.
-    pub may_expire: bool,
+    /// How far expiry stays behind `wall_ms`, or `None` if nothing may expire.
+    pub expiry_delay_ms: Option<i64>,
+}
+
+impl Now {
+    /// Returns the time that decides whether something has expired.
+    pub fn expiry_ms(&self) -> Option<i64> {
+        Some(self.wall_ms.saturating_sub(self.expiry_delay_ms?))
+    }
 }
 
 /// A replayed record's position in the log.

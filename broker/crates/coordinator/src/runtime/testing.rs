@@ -178,7 +178,7 @@ const LIMITS: ShardLimits =
 impl<M: StateMachine> TestShard<M> {
     /// Creates a shard on an empty log.
     pub(crate) fn new(make: impl Fn() -> M + 'static) -> Self {
-        let now = Now { monotonic: Duration::ZERO, wall_ms: WALL_START_MS, may_expire: true };
+        let now = Now { monotonic: Duration::ZERO, wall_ms: WALL_START_MS, expiry_delay_ms: Some(0) };
         let log = MemoryLog::new();
         let mut core = ShardCore::new(make(), log.clone(), LIMITS, 0);
         core.start(now).expect("the test shard keeps its leadership");

@@ -290,14 +290,14 @@ impl TxnShard {
 
     /// Deletes expired transactional ids.
     fn expire(&mut self, now: Now) -> Effects<Self> {
-        let before = now.wall_ms.saturating_sub(self.rules.id_expiration_ms);
+        let before = now.expiry_ms().map(|now_ms| now_ms.saturating_sub(self.rules.id_expiration_ms));
         let start = self.expiry_cursor.take().map_or(Bound::Unbounded, Bound::Excluded);
         let pass = self.ids.range((start, Bound::Unbounded)).take(IDS_PER_PASS);
         let mut seen = (0, None);
         let mut records = Vec::new();
         for (id, entry) in pass {
             seen = (seen.0 + 1, Some(id));
-            if now.may_expire && entry.txn.is_expired(before) {
+            if before.is_some_and(|before| entry.txn.is_expired(before)) {
                 debug_assert!(entry.prepared_number.is_none(), "an id does not expire before its markers are written");
                 records.push(TxnRecord { id: id.clone(), txn: None });
             }

@@ -180,7 +180,7 @@ impl Script {
 
     fn step(&mut self, directive: &str, args: &Args) {
         match directive {
-            "clock" => self.shard.now.may_expire = args.or("confirmed", true),
+            "clock" => self.shard.now.expiry_delay_ms = args.or("confirmed", true).then_some(0),
             "advance" => self.shard.advance(Duration::from_millis(args.or("ms", 0))),
             "reload" => self.shard.reload(),
             "hold" => self.shard.log.stall_commits(true),

@@ -91,7 +91,8 @@ impl Scheduler {
     pub(super) fn inherit(&mut self, offset: i64, deliveries: i16, terms: Option<Terms>, now: Now) {
         let left = terms.map_or(self.rules.share.lock, |Terms { until_ms, duration_ms, .. }| {
             let left_ms = until_ms.saturating_sub(now.wall_ms).saturating_add(CLOCK_ALLOWANCE_MS);
-            let left_ms = if now.may_expire { left_ms.clamp(0, duration_ms.into()) } else { duration_ms.into() };
+            let left_ms =
+                if now.expiry_delay_ms == Some(0) { left_ms.clamp(0, duration_ms.into()) } else { duration_ms.into() };
             Duration::from_millis(left_ms.unsigned_abs())
         });
         let (holder, until) = (terms.map(|terms| terms.holder), now.monotonic.saturating_add(left));

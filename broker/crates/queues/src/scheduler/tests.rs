@@ -336,12 +336,12 @@ fn run_steps(order: &str, steps: &[(i32, i64)]) {
 fn an_unconfirmed_clock_expires_nothing() {
     let mut queue = Fixture::new("");
     queue.produce(&["goatq-ttl-ms=10", "goatq-ttl-ms=10"]);
-    queue.now.may_expire = false;
+    queue.now.expiry_delay_ms = None;
     assert!(!queue.scheduler.has_doubtful_expiry(queue.now));
     queue.advance(20);
     assert_eq!(queue.fetch("a", 1), [0]);
     assert!(queue.scheduler.has_doubtful_expiry(queue.now));
-    queue.now.may_expire = true;
+    queue.now.expiry_delay_ms = Some(0);
     assert_eq!(queue.fetch("a", 1), NONE);
     assert_eq!(queue.ack("a", &[0], ACCEPT), Ok(()));
 }

@@ -110,10 +110,15 @@ impl Window {
         !self.overdue.is_empty()
     }
 
-    pub(super) fn resume_expiry(&mut self) {
-        while let Some(offset) = self.overdue.pop_first() {
-            self.alarms.extend(self.entries.get(&offset).map(|entry| (entry.expires_ms, offset)));
-        }
+    /// Ends the deferral of the records that have expired by `expiry_ms`.
+    pub(super) fn resume_expiry(&mut self, expiry_ms: i64) {
+        self.overdue.retain(|offset| {
+            let Some(entry) = self.entries.get(offset) else { return false };
+            if entry.expires_ms <= expiry_ms {
+                self.alarms.insert((entry.expires_ms, *offset));
+            }
+            entry.expires_ms > expiry_ms
+        });
     }
 
     /// Returns the next record to deliver: of the highest priority, the next tenant's lowest offset.

@@ -92,6 +92,17 @@ impl CheckedClock {
         let max_skew_ms = self.max_skew_ms.filter(|_| !self.is_alone.load(Ordering::Acquire))?;
         self.skew_ms(machine_ms).filter(|skew_ms| skew_ms.unsigned_abs() > max_skew_ms)
     }
+
+    /// Returns whether most nodes agree with the machine's clock, or the check is off.
+    pub fn is_confirmed(&self) -> bool {
+        self.error_ms(self.machine_ms()) == Some(0)
+    }
+
+    /// Returns how far a reading is ahead of the majority: 0 within the limit, and `None` without a majority.
+    fn error_ms(&self, machine_ms: i64) -> Option<i64> {
+        let is_known = self.has_majority.load(Ordering::Acquire) || self.max_skew_ms.is_none();
+        is_known.then(|| self.excess_skew_ms(machine_ms).unwrap_or(0))
+    }
 }
 
 impl Clock for CheckedClock {
@@ -107,8 +118,11 @@ impl Clock for CheckedClock {
 
     fn deletion_ms(&self) -> Option<i64> {
         let machine_ms = self.machine_ms();
-        let agrees = self.has_majority.load(Ordering::Acquire) && self.excess_skew_ms(machine_ms).is_none();
-        (agrees || self.max_skew_ms.is_none()).then_some(machine_ms)
+        Some(machine_ms.saturating_sub(self.error_ms(machine_ms)?.max(0)))
+    }
+
+    fn deletion_delay_ms(&self) -> Option<i64> {
+        Some(self.error_ms(self.machine_ms())?.saturating_neg().max(0))
     }
 
     fn retention_ms(&self) -> Option<i64> {
@@ -144,16 +158,19 @@ mod tests {
     }
 
     #[test]
-    fn only_a_clock_that_agrees_may_delete() {
+    fn a_wrong_clock_deletes_by_the_earlier_of_its_time_and_the_agreed_one() {
         let machine = Arc::new(AtomicI64::new(DAY));
         let clock = CheckedClock::new(machine.clone(), Some(1_000));
         let read = || (clock.wall_ms(), clock.deletion_ms());
         assert_eq!(read(), (DAY, None), "not compared yet");
         clock.set_agreed(Some(DAY + 1_000));
         assert_eq!(read(), (DAY, Some(DAY)));
-        for wrong_ms in [0, 30 * DAY] {
+        for (wrong_ms, deletion_ms, delay_ms) in [(0, 0, DAY + 1_000), (30 * DAY, DAY + 1_000, 0)] {
             machine.store(wrong_ms, Ordering::Relaxed);
-            assert_eq!(read(), (DAY + 1_000, None), "set between two comparisons");
+            assert_eq!(read(), (DAY + 1_000, Some(deletion_ms)), "set between two comparisons");
+            assert_eq!(clock.retention_ms(), Some(deletion_ms));
+            assert_eq!(clock.deletion_delay_ms(), Some(delay_ms));
+            assert!(!clock.is_confirmed());
         }
         machine.store(DAY, Ordering::Relaxed);
         assert_eq!(read(), (DAY, Some(DAY)));

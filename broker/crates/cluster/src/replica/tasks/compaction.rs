@@ -175,8 +175,8 @@ fn compact(
     let image = parts.controller.image();
     let assigned = image.topics.any_by_id(&partition.topic_id()).and_then(|topic| topic.partition(partition.index()));
     let lacks_replica = assigned.is_none_or(|assigned| assigned.isr.len() < assigned.replicas.len());
-    let keeps_tombstones = lacks_replica || parts.clock.deletion_ms().is_none();
-    partition.log().compact_within(options, partition.config().max_message_bytes, keeps_tombstones)
+    let delay_ms = if lacks_replica { None } else { parts.clock.deletion_delay_ms() };
+    partition.log().compact_delayed(options, partition.config().max_message_bytes, delay_ms)
 }
 
 /// Limits the bytes per second of all cleaner threads together.

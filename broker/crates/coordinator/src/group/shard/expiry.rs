@@ -131,13 +131,13 @@ impl GroupShard {
         is_used: impl Fn(&str) -> bool,
     ) -> bool {
         let mut kept = self.offsets.has_pending(id);
-        let now_ms = cx.now.wall_ms;
+        let retention_ms = cx.rules.offsets_retention_ms;
         for (topic, partitions) in self.offsets.for_group(id).into_iter().flatten() {
             let used = is_used(topic);
             for (partition, offset) in partitions {
-                let expired = cx.now.may_expire
-                    && expiry_basis.is_expired(&offset.value, now_ms, cx.rules.offsets_retention_ms)
-                    && !self.is_recoverable(topic, &offset.value);
+                let expired =
+                    cx.now.expiry_ms().is_some_and(|ms| expiry_basis.is_expired(&offset.value, ms, retention_ms))
+                        && !self.is_recoverable(topic, &offset.value);
                 if expired && !used && !self.offsets.is_pending(id, topic, *partition) {
                     cx.counts.expirations = cx.counts.expirations.saturating_add(1);
                     cx.write(GroupRecord::offset_tombstone(id, topic, *partition));

@@ -141,7 +141,7 @@ impl Script {
     fn step(&mut self, directive: &str, args: &Args) {
         match directive {
             "rules" => self.change_rules(args),
-            "clock" => self.shard.now.may_expire = args.or("confirmed", true),
+            "clock" => self.shard.now.expiry_delay_ms = args.or("confirmed", true).then_some(0),
             "advance" => self.shard.advance(Duration::from_millis(args.or("ms", 0))),
             "jobs" => assert_eq!(self.shard.run_jobs(), args.or("count", 1)),
             "reload" => self.shard.reload(),

@@ -62,8 +62,11 @@ pub(super) struct Coordinator {
 impl Coordinator {
     /// Handles a request, of whose records only the first `kept` reach the log.
     pub(super) fn call(&mut self, request: ShareRequest, kept: usize) -> ShareStateResult {
-        let mut effects =
-            self.shard.on_request(CallId(0), request, Now { monotonic: Duration::ZERO, wall_ms: 0, may_expire: true });
+        let mut effects = self.shard.on_request(
+            CallId(0),
+            request,
+            Now { monotonic: Duration::ZERO, wall_ms: 0, expiry_delay_ms: Some(0) },
+        );
         for record in effects.records.iter().take(kept) {
             let encoded = ShareShard::encode(record).unwrap();
             let decoded = ShareShard::decode(&encoded.key, encoded.value.as_ref()).unwrap().unwrap();
@@ -98,7 +101,7 @@ pub(super) struct Fixture {
 impl Fixture {
     pub(super) fn new(configs: &str) -> Self {
         let (mut coordinator, now) =
-            (Coordinator::default(), Now { monotonic: Duration::ZERO, wall_ms: 1_000_000, may_expire: true });
+            (Coordinator::default(), Now { monotonic: Duration::ZERO, wall_ms: 1_000_000, expiry_delay_ms: Some(0) });
         coordinator.call(ShareRequest::Initialize { key: key(), state_epoch: 1, start_offset: -1 }, 1).unwrap();
         let scheduler = coordinator.load(rules(configs), now);
         Self { scheduler, coordinator, log: BTreeMap::new(), log_end: 0, file: BTreeMap::new(), now }
