@@ -5,6 +5,7 @@ mod directories;
 mod fetcher;
 mod metadata;
 mod moves;
+mod producer_ids;
 mod purge;
 mod reconcile;
 mod status;

@@ -20,7 +20,7 @@ use crate::server::assembly::testing::started_with;
 const DAY: i64 = 86_400_000;
 
 #[derive(Default)]
-struct SkewedClock(SystemClock, AtomicI64);
+pub(super) struct SkewedClock(SystemClock, AtomicI64);
 
 impl Clock for SkewedClock {
     fn monotonic(&self) -> Duration {
@@ -32,7 +32,7 @@ impl Clock for SkewedClock {
     }
 }
 
-async fn until(what: &str, mut is_true: impl FnMut() -> bool) {
+pub(super) async fn until(what: &str, mut is_true: impl FnMut() -> bool) {
     let deadline = Instant::now() + Duration::from_secs(90);
     while !is_true() {
         assert!(Instant::now() < deadline, "timed out until {what}");
@@ -40,7 +40,7 @@ async fn until(what: &str, mut is_true: impl FnMut() -> bool) {
     }
 }
 
-async fn start_cluster(clocks: &[Arc<SkewedClock>; 3]) -> Vec<RunningNode> {
+pub(super) async fn start_cluster(clocks: &[Arc<SkewedClock>; 3]) -> Vec<RunningNode> {
     // A bound socket reserves its port for the node that names it.
     let sockets = [(); 3].map(|()| TcpSocket::new_v4().unwrap());
     let addresses = sockets.each_ref().map(|socket| {

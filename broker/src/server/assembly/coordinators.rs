@@ -74,6 +74,7 @@ pub(super) fn start(
     // marker timeout.
     let inter_broker = new_client(("transactions", config.replication.fetch_max_wait));
     let producer_ids = Arc::new(ProducerIds::new(controller.clone(), node_id));
+    starting.spawn_until_cancelled(producer_ids.clone().prefetch());
     let txns = Arc::new(TxnCoordinator::new(TxnParts {
         node_id,
         config: config.transactions.clone(),
