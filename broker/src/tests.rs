@@ -9,3 +9,4 @@ mod producer_ids;
 mod purge;
 mod reconcile;
 mod status;
+mod stored_settings;

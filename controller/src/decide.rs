@@ -46,6 +46,8 @@ pub mod partitions;
 pub mod producer_ids;
 pub mod reassign;
 pub mod remote;
+#[doc(hidden)]
+pub mod settings;
 pub mod sqs;
 pub(crate) mod subjects;
 pub mod tokens;
@@ -111,8 +113,8 @@ pub struct Context<'a> {
 }
 
 impl Context<'_> {
-    /// Returns a topic's `min.insync.replicas`: the topic override, else the dynamic cluster default, else this node's
-    /// static config.
+    /// Returns a topic's `min.insync.replicas`: the topic override, else the dynamic cluster default, else the stored
+    /// value, else this node's static config.
     pub(crate) fn min_insync(&self, topic: &str) -> usize {
         self.defaults.min_insync(self.image, topic)
     }
@@ -155,9 +157,8 @@ impl Context<'_> {
 
     /// Whether replicas of a topic acknowledge only what they have synced.
     pub(crate) fn is_synced(&self, topic: &str) -> bool {
-        let configs = &self.image.configs;
-        let value = configs.value(&ConfigResource::topic(topic), DURABILITY);
-        let value = value.or_else(|| configs.value(&ConfigResource::all_brokers(), LOG_DURABILITY));
+        let value = self.image.configs.value(&ConfigResource::topic(topic), DURABILITY);
+        let value = value.or_else(|| settings::DURABILITY.cluster_wide(self.image));
         value.map_or(self.defaults.synced, |value| value.trim() == "fsync")
     }
 }
@@ -175,18 +176,18 @@ pub struct TopicDefaults {
     pub num_partitions: i32,
     /// `default.replication.factor`.
     pub replication_factor: i16,
-    /// The static `min.insync.replicas`, used when neither the topic nor the cluster sets it dynamically. It must be
+    /// The static `min.insync.replicas`, used when the metadata has no value, as below format level 5. It must then be
     /// the same on all nodes, because both leaders and the controller rely on it (KIP-966).
     pub min_insync_replicas: usize,
-    /// Whether the static `log.durability` is `fsync`. It must also be the same on all nodes.
+    /// Whether the static `log.durability` is `fsync`. It is used in the same way.
     pub synced: bool,
 }
 
 impl TopicDefaults {
     /// Returns a topic's `min.insync.replicas`.
     pub(crate) fn min_insync(&self, image: &MetadataImage, topic: &str) -> usize {
-        let set = |resource| image.configs.value(&resource, MIN_INSYNC_REPLICAS);
-        let value = set(ConfigResource::topic(topic)).or_else(|| set(ConfigResource::all_brokers()));
+        let value = image.configs.value(&ConfigResource::topic(topic), MIN_INSYNC_REPLICAS);
+        let value = value.or_else(|| settings::MIN_ISR.cluster_wide(image));
         value.and_then(|value| value.trim().parse().ok()).unwrap_or(self.min_insync_replicas)
     }
 }

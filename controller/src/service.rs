@@ -68,6 +68,7 @@ mod reports;
 mod restarts;
 mod restore;
 mod sessions;
+mod settings;
 #[cfg(feature = "planted")]
 mod stale_controller;
 mod start;
@@ -338,6 +339,8 @@ struct Running {
     own_moves: tokio::sync::Mutex<OwnMoves>,
     /// On the leader: its term, and the clock readings that nodes sent in it.
     clocks: Mutex<Option<(u64, crate::clocks::Readings)>>,
+    /// This node's static values of the settings that elections rely on.
+    file_settings: std::sync::OnceLock<crate::decide::settings::FileSettings>,
     /// Held while the membership changes.
     membership_lock: tokio::sync::Mutex<()>,
     local: HostNode,

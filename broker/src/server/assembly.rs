@@ -29,6 +29,7 @@ mod spawn;
 mod sqs;
 pub mod start;
 mod storage;
+mod stored_settings;
 #[cfg(test)]
 pub(crate) mod testing;
 mod threads;

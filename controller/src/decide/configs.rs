@@ -3,6 +3,7 @@
 use std::{
     borrow::Cow,
     collections::{BTreeMap, BTreeSet},
+    sync::Arc,
 };
 
 use bytestring::ByteString;
@@ -10,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Command, Context, Decision, InvalidConfig, MAX_CONFIGS_PER_REQUEST, MIN_INSYNC_REPLICAS};
 use crate::{
-    image::{ConfigKind, ConfigResource, is_paired_credential},
+    image::{ConfigKind, ConfigResource, TopicImage, is_paired_credential},
     record::{ConfigRecord, MetadataRecord, PartitionChangeRecord},
 };
 
@@ -236,10 +237,13 @@ fn clear_stale_elrs(cx: &Context<'_>, changes: &[MetadataRecord]) -> Vec<Metadat
     };
     let names: BTreeSet<ByteString> = changes.iter().filter_map(changed).collect();
     let cluster_wide = names.iter().any(|name| name.is_empty());
-    let topics: Vec<_> = match cluster_wide {
-        true => cx.image.topics.all().collect(),
-        false => names.iter().filter_map(|name| cx.image.topics.any_by_name(name)).collect(),
-    };
+    match cluster_wide {
+        true => clear_elrs(cx.image.topics.all()),
+        false => clear_elrs(names.iter().filter_map(|name| cx.image.topics.any_by_name(name))),
+    }
+}
+
+pub(super) fn clear_elrs<'a>(topics: impl Iterator<Item = &'a Arc<TopicImage>>) -> Vec<MetadataRecord> {
     let mut records = Vec::new();
     for topic in topics {
         for (index, _) in (0..).zip(&topic.partitions).filter(|(_, partition)| !partition.elr.is_empty()) {

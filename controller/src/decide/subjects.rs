@@ -14,6 +14,7 @@ use super::backups::BackupSeries;
 use super::log_starts::LogStart;
 use super::mirrors::Gaps;
 use super::mirrors::reversal::{Origin, Rewind};
+use super::settings::FileSettings;
 use crate::format::Gate;
 use crate::image::{Acl, ConfigResource, MetadataImage};
 use crate::raft::origin::Origin as ClusterOrigin;
@@ -29,6 +30,7 @@ macro_rules! subjects {
 subjects! {
     ACCESS_KEYS: <String, String> = "access-key", Annotations, Secret;
     BACKUPS: <Uuid, BackupSeries> = "backup", Annotations, Plain;
+    CLUSTER_SETTINGS: <String, String> = "cluster-settings", ClusterSettings, Plain;
     COPIED_KEYS: <String, Uuid> = "copied-access-key", Annotations, Plain;
     DEAD_LETTER_OWNER: <String, String> = "dead-letter-owner", Annotations, Plain;
     HISTORY: <String, ClusterOrigin> = "history", Annotations, Plain;
@@ -38,6 +40,7 @@ subjects! {
     MIRROR_OWNER: <Uuid, String> = "mirror-owner", Annotations, Plain;
     MIRROR_SETTINGS: <ConfigResource, String> = "mirror-settings", Annotations, Plain;
     MOVE_TASKS: <Uuid, String> = "sqs-move-tasks", Annotations, Plain;
+    NODE_SETTINGS: <i32, FileSettings> = "node-settings", ClusterSettings, Plain;
     ORIGINS: <(Uuid, i32), Origin> = "mirror-origin", MirrorReversal, Plain;
     PROMOTED: <String, MirrorRecord> = "promoted-mirror", MirrorReversal, Plain;
     RECEIPT_KEY: <String, String> = "sqs-receipt-key", Annotations, Secret;
@@ -158,7 +161,7 @@ macro_rules! stored {
 
 stored!(String, Uuid, i32, i64 => ToString::to_string, parse);
 stored!(Acl, BackupSeries, ClusterOrigin, ConfigResource, Gaps, LogStart => to_json, from_json);
-stored!(MirrorRecord, Origin, Rewind => to_json, from_json);
+stored!(FileSettings, MirrorRecord, Origin, Rewind => to_json, from_json);
 
 fn parse<T: FromStr>(text: &str) -> Option<T> {
     text.parse().ok()

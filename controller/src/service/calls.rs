@@ -20,6 +20,7 @@ use super::{
     forks::Superseded,
     format::DescribeFormat,
     reports::{DescribeUsage, ExtendedReport},
+    settings::DescribeSettings,
     voters::{AddVoter, ForgetNode, RemoveVoter},
 };
 use crate::{
@@ -42,6 +43,7 @@ use crate::{
         producer_ids::AllocateProducerIds,
         reassign::AlterPartitionReassignments,
         remote::{ChangeRemoteLog, RemoveRemoteLogs, SwapStoreAnnotation},
+        settings::ReportSettings,
         sqs::SwapSqsValue,
         tokens::{AlterToken, CreateToken, RemoveExpiredTokens},
         topics::{CreateTopics, DeleteTopics},
@@ -185,6 +187,7 @@ calls! {
     AlterConfigs, IncrementalAlterConfigs, CompareClock, CreatePartitions, CreateTopics, DescribeUsage, ReadSnapshot,
     AlterPartitionReassignments, ExtendedReport,
     AddVoter, Announce, BrokerHeartbeat, Describe, DescribeFormat, ForgetNode, LogDiverged, ProbeLog,
+    DescribeSettings, ReportSettings,
     BeaconCall, ConfirmLoss, RemoveVoter, RequestStop, Superseded, UpdateFeatures, WantHeartbeat
 }
 

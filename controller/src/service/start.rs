@@ -133,6 +133,7 @@ async fn open_and_run(
         reports: Mutex::default(),
         own_moves: Default::default(),
         clocks: Default::default(),
+        file_settings: Default::default(),
         membership_lock: tokio::sync::Mutex::default(),
         local,
         directory_id: config.directory_id,

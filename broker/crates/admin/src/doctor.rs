@@ -1,6 +1,7 @@
 //! Finds risks in a running cluster. This file collects the facts; the submodules hold the rules and do no I/O.
 
 mod balancer;
+mod defaults;
 pub mod integrity;
 mod nodes;
 mod passwords;
@@ -15,6 +16,7 @@ use std::time::Duration;
 use futures_util::future::LocalBoxFuture;
 use goatq_config::schemas;
 use goatq_controller::balance::LEADER_RACK;
+use goatq_controller::decide::settings::NODE_SETTINGS_KEY;
 use goatq_controller::format::Gate;
 use goatq_net::certificates::CERTIFICATE_EXPIRY;
 use goatq_protocol::message::{DescribeConfigsRequest, DescribeLogDirsRequest};
@@ -159,6 +161,7 @@ impl Admin {
             findings.extend(integrity::schedules(&scrubbers));
             findings.extend(integrity::revivals(&scrubbers));
             findings.extend(self.check_retention(&serving).await);
+            findings.extend(attempt("settings", self.check_defaults(&survey)).await);
             findings.extend(passwords::finding(&survey));
             findings.sort_by_key(|finding| finding.severity);
             let notes = integrity::activity(&scrubbers).into_iter().chain(integrity::notes(&scrubbers, &topics));
@@ -300,6 +303,26 @@ impl Admin {
             }
         }
         findings
+    }
+
+    async fn check_defaults(&self, survey: &Survey) -> Result<Vec<Finding>> {
+        // The check of the disks reports a broker whose configs cannot be read.
+        let configs = self.broker_configs(&survey.serving(), &defaults::broker_keys()).await;
+        let configs: Vec<_> = configs.into_iter().filter_map(|(id, entries)| Some((id, entries.ok()?))).collect();
+        let Some((first, _)) = configs.first() else { return Ok(Vec::new()) };
+        let request = describe_request(&[Resource::Cluster], &[NODE_SETTINGS_KEY]);
+        let response = self.send(Target::Broker(*first), &request, 4).await?;
+        // Kafka and older releases do not know the key.
+        let files: Option<String> = value_of(&entries(&single(response.results)?)?, NODE_SETTINGS_KEY);
+        let files = serde_json::from_str(files.as_deref().unwrap_or("{}"));
+        let nodes = defaults::Nodes {
+            configs,
+            files: files.map_err(|error| AdminError::new(ErrorKind::Failed, error.to_string()))?,
+            brokers: survey.cluster.brokers.iter().map(|broker| broker.id).collect(),
+            voters: survey.quorum.iter().flat_map(|quorum| &quorum.voters).map(|voter| voter.id).collect(),
+            stores_settings: self.format_levels().await?.0 >= Gate::ClusterSettings.level(),
+        };
+        Ok(nodes.findings())
     }
 
     async fn check_certificates(&self, brokers: &[i32]) -> Vec<Finding> {

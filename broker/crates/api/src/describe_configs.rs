@@ -2,8 +2,8 @@
 //!
 //! KIP-226 (sources and synonyms), KIP-569 (types and documentation), KIP-1142. Covers topics, this broker, the
 //! cluster-wide broker defaults (empty name), groups, client metrics subscriptions and this node's loggers.
-//! Sensitive values are never returned. Unlike Kafka, a broker also reports `ssl.certificate.expiry` on request,
-//! and reports automatic and capped values as they apply.
+//! Sensitive values are never returned. Unlike Kafka, a broker also reports `ssl.certificate.expiry` and
+//! `goatq.node.settings` on request, and reports automatic and capped values as they apply.
 
 mod in_effect;
 
@@ -14,6 +14,7 @@ use goatq_config::client_metrics;
 use goatq_config::describe::{self, Described};
 use goatq_config::key::{Key, Kind};
 use goatq_config::layers::Source;
+use goatq_controller::decide::settings::NODE_SETTINGS_KEY;
 use goatq_controller::image::{AclOperation, ConfigKind, ConfigResource};
 use goatq_net::certificates::CERTIFICATE_EXPIRY;
 use goatq_protocol::ErrorCode;
@@ -202,6 +203,23 @@ fn certificate_expiry(cx: &RequestContext, options: &DescribeOptions<'_>) -> Opt
     })
 }
 
+/// Returns whether a resource is the cluster-wide broker defaults, with a request for the nodes' settings.
+fn wants_node_settings(resource: &DescribeConfigsResource) -> bool {
+    resource.resource_type == ConfigKind::Broker.id()
+        && resource.resource_name.is_empty()
+        && resource.configuration_keys.iter().flatten().any(|key| *key == NODE_SETTINGS_KEY)
+}
+
+async fn node_settings(cx: &RequestContext) -> DescribeConfigsResourceResult {
+    let files = cx.node.controller.describe_settings().await;
+    DescribeConfigsResourceResult {
+        name: NODE_SETTINGS_KEY.into(),
+        value: serde_json::to_string(&files).ok().map(ByteString::from),
+        read_only: true,
+        ..Default::default()
+    }
+}
+
 fn describe(
     cx: &RequestContext,
     resource: &DescribeConfigsResource,
@@ -242,7 +260,8 @@ fn dedup_key(resource: &DescribeConfigsResource) -> (i8, Result<i32, ByteString>
 pub(crate) async fn handle(cx: &RequestContext, request: DescribeConfigsRequest) -> DescribeConfigsResponse {
     await_new_topics(cx, request.resources.iter().map(|resource| &*resource.resource_name)).await;
     let mut free_names = 0;
-    let results = distinct(request.resources, dedup_key).map(|resource| {
+    let mut settings_index = None;
+    let results = distinct(request.resources, dedup_key).enumerate().map(|(index, resource)| {
         let has_free_name = [ConfigKind::Group.id(), ConfigKind::ClientMetrics.id()].contains(&resource.resource_type);
         free_names += usize::from(has_free_name);
         let options = DescribeOptions {
@@ -254,6 +273,9 @@ pub(crate) async fn handle(cx: &RequestContext, request: DescribeConfigsRequest)
             true => invalid(format!("A request may describe {MAX_FREE_NAMES} groups and subscriptions.")),
             false => describe(cx, &resource, &options),
         };
+        if described.is_ok() && wants_node_settings(&resource) {
+            settings_index = Some(index);
+        }
         let (error, configs) = match described {
             Ok(configs) => (None, configs),
             Err(error) => (Some(error), Vec::new()),
@@ -266,5 +288,9 @@ pub(crate) async fn handle(cx: &RequestContext, request: DescribeConfigsRequest)
             configs,
         }
     });
-    DescribeConfigsResponse { throttle_time_ms: 0, results: results.collect() }
+    let mut results: Vec<_> = results.collect();
+    if let Some(result) = settings_index.and_then(|index| results.get_mut(index)) {
+        result.configs.push(node_settings(cx).await);
+    }
+    DescribeConfigsResponse { throttle_time_ms: 0, results }
 }

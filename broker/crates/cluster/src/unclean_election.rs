@@ -6,11 +6,12 @@ use bytestring::ByteString;
 use goatq_config::LiveConfig;
 use goatq_controller::Controller;
 use goatq_controller::decide::elect_leaders::{ElectLeaders, ElectedLeaders, Election};
+use goatq_controller::decide::settings::UNCLEAN_ELECTION;
 use goatq_controller::decide::{Command, Context, Decision};
 use goatq_controller::election::{ElectionType, elect};
 use goatq_controller::image::{ConfigResource, MetadataDelta, MetadataImage, NO_LEADER, PartitionImage};
 
-const KEY: &str = "unclean.leader.election.enable";
+const KEY: &str = UNCLEAN_ELECTION.key;
 
 /// Minimum time between two scans of the partitions.
 const SCAN_INTERVAL: Duration = Duration::from_millis(500);
@@ -19,7 +20,7 @@ const SCAN_INTERVAL: Duration = Duration::from_millis(500);
 #[derive(Clone, Copy)]
 pub struct UncleanElections {
     node_id: i32,
-    /// This node's static value of [`KEY`].
+    /// This node's static value of [`KEY`], for as long as the metadata has none.
     enabled_by_default: bool,
 }
 
@@ -32,6 +33,7 @@ fn may_need_election(before: &MetadataImage, after: &MetadataImage) -> bool {
     let delta = MetadataDelta::between(before, after);
     let mut partitions = delta.topics.iter().flat_map(|change| &change.after).flat_map(|topic| &topic.partitions);
     !delta.brokers.is_empty()
+        || UNCLEAN_ELECTION.stored(before) != UNCLEAN_ELECTION.stored(after)
         || delta
             .configs
             .iter()
@@ -48,7 +50,7 @@ impl UncleanElections {
     /// Returns the partitions that need an election, allow it and have a live replica.
     fn due(self, image: &MetadataImage) -> Vec<(ByteString, Vec<i32>)> {
         let value = |resource| image.configs.value(&resource, KEY).map(is_true);
-        let default = value(ConfigResource::broker(self.node_id)).or(value(ConfigResource::all_brokers()));
+        let default = value(ConfigResource::broker(self.node_id)).or(UNCLEAN_ELECTION.cluster_wide(image).map(is_true));
         let is_electable = |partition: &PartitionImage| {
             !partition.has_leader()
                 && elect(partition, |id| image.brokers.may_lead(id), ElectionType::Unclean).leader != NO_LEADER

@@ -19,7 +19,7 @@ pub enum Source {
     DynamicBroker = 2,
     /// A cluster-wide dynamic default.
     DynamicDefault = 3,
-    /// Set in the node's file, environment or command line.
+    /// Set in the node's file, environment or command line, or stored for the cluster from those of its nodes.
     Static = 4,
     /// The built-in default.
     Default = 5,
@@ -76,7 +76,8 @@ impl<'a> Layers<'a> {
             }
         }
         for &name in names {
-            found.extend(self.settings.get(name).map(|value| Layered { name, value, source: Source::Static }));
+            let values = self.settings.stored.get(name).map(String::as_str).into_iter().chain(self.settings.get(name));
+            found.extend(values.map(|value| Layered { name, value, source: Source::Static }));
         }
         for &name in names {
             found.extend(self.settings.default_of(name).map(|value| Layered { name, value, source: Source::Default }));

@@ -1,6 +1,7 @@
 //! A running node's configuration: static settings plus dynamic configs.
 
 mod diagnose;
+mod stored;
 mod unusable;
 
 use std::collections::BTreeMap;
@@ -29,6 +30,8 @@ pub struct LiveConfig {
 
 #[derive(Debug)]
 struct Current {
+    /// The static settings, with the stored values that overrule them.
+    settings: Arc<Settings>,
     dynamic: Arc<Dynamic>,
     config: Arc<BrokerConfig>,
     /// Settings for groups with no overrides.
@@ -38,9 +41,9 @@ struct Current {
 }
 
 impl Current {
-    fn new(settings: &Settings, dynamic: Dynamic, config: Arc<BrokerConfig>) -> Self {
-        let groups = GroupSettings::build(&BTreeMap::new(), &Layers { settings, dynamic: &dynamic });
-        Self { dynamic: Arc::new(dynamic), config, groups, unusable: BTreeMap::new() }
+    fn new(settings: Arc<Settings>, dynamic: Dynamic, config: Arc<BrokerConfig>) -> Self {
+        let groups = GroupSettings::build(&BTreeMap::new(), &Layers { settings: &settings, dynamic: &dynamic });
+        Self { settings, dynamic: Arc::new(dynamic), config, groups, unusable: BTreeMap::new() }
     }
 }
 
@@ -108,7 +111,7 @@ impl LiveConfig {
     }
 
     fn of(settings: Settings, machine: Machine, config: Arc<BrokerConfig>) -> Self {
-        let current = RwLock::new(Current::new(&settings, Dynamic::default(), config));
+        let current = RwLock::new(Current::new(Arc::new(settings.clone()), Dynamic::default(), config));
         Self { settings, machine, current, changes: watch::Sender::new(()) }
     }
 
@@ -216,7 +219,8 @@ impl LiveConfig {
 
     fn publish(&self, dynamic: Dynamic, config: Arc<BrokerConfig>, unusable: BTreeMap<String, String>) {
         warn_about_ignored_keys(&self.dynamic(), &dynamic);
-        *self.current.write() = Current { unusable, ..Current::new(&self.settings, dynamic, config) };
+        let settings = self.current.read().settings.clone();
+        *self.current.write() = Current { unusable, ..Current::new(settings, dynamic, config) };
         self.changes.send_replace(());
     }
 
@@ -227,8 +231,11 @@ impl LiveConfig {
 
     /// Calls `read` with the current layers.
     pub fn with_layers<T>(&self, read: impl FnOnce(&Layers<'_>) -> T) -> T {
-        let dynamic = self.dynamic();
-        read(&Layers { settings: &self.settings, dynamic: &dynamic })
+        let current = self.current.read();
+        let settings = current.settings.clone();
+        let dynamic = current.dynamic.clone();
+        drop(current);
+        read(&Layers { settings: &settings, dynamic: &dynamic })
     }
 
     /// Parses the current value of a broker key.
@@ -262,7 +269,8 @@ impl LiveConfig {
         let none = BTreeMap::new();
         let overrides = overrides.unwrap_or(&none);
         let current = self.current.read();
-        let mut config = TopicConfig::build(overrides, &Layers { settings: &self.settings, dynamic: &current.dynamic });
+        let mut config =
+            TopicConfig::build(overrides, &Layers { settings: &current.settings, dynamic: &current.dynamic });
         if !unusable::knows_retention(overrides, &current.unusable) {
             unusable::keep_all(&mut config);
         }

@@ -93,6 +93,8 @@ pub struct Settings {
     overrides: BTreeMap<String, Setting>,
     /// Defaults that depend on the machine or on other settings.
     defaults: BTreeMap<&'static str, String>,
+    /// The values in the metadata that overrule this node's own.
+    pub(crate) stored: BTreeMap<&'static str, String>,
     warnings: Vec<Problem>,
     #[doc(hidden)]
     pub references: references::References,

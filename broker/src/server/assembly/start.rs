@@ -390,6 +390,8 @@ async fn enter_cluster(
     if let Some(registration) = &registration {
         report_losses(registration, drain_losses(losses), starting.offload).await?;
     }
+    // Last, so that the logs were opened and judged under the durability with which they were written.
+    starting.stop.run_until_cancelled(super::stored_settings::start(starting, controller)).await;
     Ok(Entered::Member(registration))
 }
 

@@ -6,7 +6,7 @@ const ID: &str = "AAAAAAAAAAAAAAAAAAAB9A";
 
 fn image_with(annotations: &[(&str, &str, &str)]) -> MetadataImage {
     let mut image = MetadataImage::default();
-    replay(&mut image, &FormatLevelRecord { level: 4 }.into()).unwrap();
+    replay(&mut image, &FormatLevelRecord { level: 5 }.into()).unwrap();
     for (subject, key, value) in annotations {
         replay(&mut image, &annotation(subject, key, Some(value))).unwrap();
     }
@@ -43,6 +43,7 @@ fn stored_strings_stay_as_released() {
     let pinned = [
         pin(ACCESS_KEYS, ["access-key", "GQAK", "{}"]),
         pin(BACKUPS, ["backup", "$ID", r#"{"location":"s3://b","announced_ms":2,"completed_ms":1}"#]),
+        pin(CLUSTER_SETTINGS, ["cluster-settings", "min.insync.replicas", "2"]),
         pin(COPIED_KEYS, ["copied-access-key", "GQAK", "$ID"]),
         pin(DEAD_LETTER_OWNER, ["dead-letter-owner", "jobs", "{}"]),
         pin(HISTORY, ["history", "origin", r#"{"time_ms":1,"directory_id":"$ID"}"#]),
@@ -52,6 +53,7 @@ fn stored_strings_stay_as_released() {
         pin(MIRROR_OWNER, ["mirror-owner", "$ID", "{}"]),
         pin(MIRROR_SETTINGS.of_mirror(id), ["mirror-settings/$ID", r#"{"kind":"Group","name":"jobs"}"#, "ab12"]),
         pin(MOVE_TASKS, ["sqs-move-tasks", "$ID", "[]"]),
+        pin(NODE_SETTINGS, ["node-settings", "1", r#"{"min.insync.replicas":"2"}"#]),
         pin(ORIGINS, ["mirror-origin", "$ID/0", origin]),
         pin(PROMOTED, ["promoted-mirror", "m", mirror]),
         pin(RECEIPT_KEY, ["sqs-receipt-key", "key", "ab12"]),
@@ -62,9 +64,12 @@ fn stored_strings_stay_as_released() {
     ];
     assert!(pinned.iter().map(|(name, ..)| *name).eq(ALL.iter().map(|row| row.name)), "pin every subject");
     for (name, level, is_secret) in pinned {
-        let is_level_4 =
-            ["log-start", "mirror-origin", "mirror-rewind", "promoted-mirror", "schema-ids"].contains(&name);
-        assert_eq!(level, if is_level_4 { 4 } else { 3 }, "{name}");
+        let expected = match name {
+            "cluster-settings" | "node-settings" => 5,
+            "log-start" | "mirror-origin" | "mirror-rewind" | "promoted-mirror" | "schema-ids" => 4,
+            _ => 3,
+        };
+        assert_eq!(level, expected, "{name}");
         assert_eq!(is_secret, ["access-key", "sqs-receipt-key"].contains(&name), "{name}");
     }
 }

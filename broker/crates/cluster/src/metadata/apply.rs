@@ -337,10 +337,14 @@ impl Parts {
         let set = |resource: ConfigResource| image.config(&resource).cloned().unwrap_or_default();
         let own = ConfigResource::broker(self.context.node_id);
         let dynamic = Dynamic { cluster: set(ConfigResource::all_brokers()), broker: set(own) };
+        let has_changed = dynamic != *self.config.dynamic();
+        self.config.apply_stored(image);
         self.config.apply_usable(dynamic);
         let threads = recovery_thread_count(&self.config.current(), self.offload);
         self.directories.open().iter().for_each(|dir| dir.set_recovery_threads(threads));
-        tracing::info!("dynamic broker configuration changed");
+        if has_changed {
+            tracing::info!("dynamic broker configuration changed");
+        }
     }
 
     /// Returns open partitions with their new config: all partitions, or only those of `topics`.

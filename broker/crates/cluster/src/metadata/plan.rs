@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use bytestring::ByteString;
+use goatq_controller::decide::settings::SETTINGS;
 use goatq_controller::image::{ConfigKind, MetadataDelta, MetadataImage, TopicChange};
 use goatq_protocol::Uuid;
 
@@ -20,7 +21,7 @@ pub struct PartitionKey {
 /// The steps to execute, in field order.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Plan {
-    /// Whether this broker's dynamic config changed.
+    /// Whether this broker's dynamic config or the cluster's stored settings changed.
     pub(crate) broker_config: bool,
     /// Whether client quotas changed.
     pub(crate) quotas: bool,
@@ -44,6 +45,7 @@ pub(crate) struct Plan {
 pub(crate) fn plan(before: &MetadataImage, after: &MetadataImage, node_id: i32) -> Plan {
     let delta = MetadataDelta::between(before, after);
     let mut plan = Plan { acls: delta.acls, ..Plan::default() };
+    plan.broker_config = SETTINGS.iter().any(|setting| setting.stored(before) != setting.stored(after));
     plan.manifests = before.topics.remote_logs().changed(after.topics.remote_logs());
     for change in &delta.topics {
         plan_topic(&mut plan, change, node_id);

@@ -1,0 +1,172 @@
+//! Finds nodes that differ in a setting that decides what happens to records.
+
+use std::collections::BTreeMap;
+
+use goatq_config::table::topic_synonyms;
+use goatq_controller::decide::settings::{FileSettings, Role, SETTINGS, Setting};
+
+use super::{Finding, Severity};
+use crate::configs::{ConfigEntry, value_of};
+
+/// The topic configs that delete, refuse or restamp records, and whose defaults each broker takes from its own file.
+const TOPIC_KEYS: [&str; 11] = [
+    "cleanup.policy",
+    "delete.retention.ms",
+    "max.compaction.lag.ms",
+    "max.decompressed.message.bytes",
+    "max.message.bytes",
+    "message.timestamp.after.max.ms",
+    "message.timestamp.before.max.ms",
+    "message.timestamp.type",
+    "min.compaction.lag.ms",
+    "retention.bytes",
+    "retention.ms",
+];
+
+pub(super) fn broker_keys() -> Vec<&'static str> {
+    let defaults = TOPIC_KEYS.into_iter().flat_map(topic_synonyms).map(|(name, _)| *name);
+    defaults.chain(SETTINGS.map(|setting| setting.key)).collect()
+}
+
+pub(super) struct Nodes {
+    /// The values of [`broker_keys`] in effect on each broker that responds.
+    pub(super) configs: Vec<(i32, Vec<ConfigEntry>)>,
+    /// The files that those values do not show: overruled ones, and those of controllers and stopped brokers.
+    pub(super) files: BTreeMap<i32, FileSettings>,
+    pub(super) brokers: Vec<i32>,
+    pub(super) voters: Vec<i32>,
+    /// Whether the format level has one value of each of [`SETTINGS`] for all nodes.
+    pub(super) stores_settings: bool,
+}
+
+impl Nodes {
+    pub(super) fn findings(&self) -> Vec<Finding> {
+        let settings = SETTINGS.into_iter().filter_map(|setting| self.check_setting(setting));
+        settings.chain(TOPIC_KEYS.into_iter().filter_map(|key| self.check_topic_default(key))).collect()
+    }
+
+    fn check_topic_default(&self, topic_key: &str) -> Option<Finding> {
+        let synonyms = topic_synonyms(topic_key);
+        let values = self.configs.iter().filter_map(|(id, entries)| Some((*id, topic_default(entries, synonyms)?)));
+        difference(synonyms.first()?.0, values, "What happens to a partition's records depends on its brokers.")
+    }
+
+    fn check_setting(&self, setting: Setting) -> Option<Finding> {
+        let key = setting.key;
+        let entries = || self.configs.iter().filter_map(|(id, all)| Some((*id, all.iter().find(|it| it.name == key)?)));
+        let acts_on_it = |id: &i32| match setting.decided_by {
+            Role::Broker => self.brokers.contains(id) || !self.stores_settings,
+            Role::Voter => self.voters.contains(id),
+        };
+        let mut values = BTreeMap::new();
+        // A cluster-wide dynamic config hides all files.
+        if entries().all(|(_, entry)| entry.source != "cluster") {
+            let files = self.files.iter().filter(|(id, file)| acts_on_it(id) || file.contains_key(key));
+            values.extend(files.map(|(id, file)| (*id, setting.in_file(file).to_owned())));
+        }
+        for (id, entry) in entries() {
+            let counts = match entry.source {
+                "broker" | "cluster" => true,
+                source => !self.files.contains_key(&id) && (acts_on_it(&id) || source == "static"),
+            };
+            if counts {
+                values.insert(id, entry.value.clone()?);
+            }
+        }
+        let effect = if entries().any(|(_, entry)| entry.source == "broker") {
+            "A dynamic config of one broker applies only while that node is the active controller.".to_owned()
+        } else if self.stores_settings {
+            format!(
+                "The cluster uses {}, and stopped nodes count until they are removed.",
+                entries().next()?.1.value.as_ref()?
+            )
+        } else {
+            "Each node acts on its own value, so a failover can lose acknowledged records.".to_owned()
+        };
+        difference(key, values.into_iter(), &effect)
+    }
+}
+
+/// Returns the value of the first synonym that has one, in a form that equal values share.
+fn topic_default(entries: &[ConfigEntry], synonyms: &[(&str, i64)]) -> Option<String> {
+    let (text, factor) =
+        synonyms.iter().find_map(|(name, factor)| Some((value_of::<String>(entries, name)?, *factor)))?;
+    if let Ok(number) = text.parse::<i64>() {
+        return Some(number.saturating_mul(factor).max(-1).to_string());
+    }
+    let mut items: Vec<_> = text.split(',').collect();
+    items.sort_unstable();
+    Some(items.join(","))
+}
+
+fn difference(key: &str, values: impl Iterator<Item = (i32, String)>, effect: &str) -> Option<Finding> {
+    let mut nodes = BTreeMap::<String, Vec<String>>::new();
+    for (id, value) in values {
+        nodes.entry(value).or_default().push(id.to_string());
+    }
+    if nodes.len() < 2 {
+        return None;
+    }
+    let groups = nodes
+        .iter()
+        .map(|(value, ids)| format!("{value} on {} {}", if ids.len() == 1 { "node" } else { "nodes" }, ids.join(", ")));
+    let summary = format!("{key} differs between the nodes: {}", groups.collect::<Vec<_>>().join("; "));
+    let remedy = format!(
+        "{effect} Restart them with the same value in their files, or run `goatq cluster config set {key}=VALUE`. \
+         Delete any dynamic config of a single broker."
+    );
+    Some(Finding::new(Severity::Warning, "settings", summary, remedy))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIN_ISR: &str = "min.insync.replicas";
+
+    /// Brokers 1 and up have one config each. Node 9 is a dedicated controller with an empty file.
+    fn nodes(source: &'static str, configs: &[(&str, &str)]) -> Nodes {
+        let entry = |&(name, value): &(&str, &str)| {
+            vec![ConfigEntry {
+                name: name.into(),
+                value: Some(value.into()),
+                source,
+                read_only: false,
+                sensitive: false,
+            }]
+        };
+        Nodes {
+            configs: (1..).zip(configs.iter().map(entry)).collect(),
+            files: [(9, FileSettings::new())].into(),
+            brokers: (1..).take(configs.len()).collect(),
+            voters: vec![9],
+            stores_settings: false,
+        }
+    }
+
+    fn summaries(nodes: &Nodes) -> Vec<String> {
+        nodes.findings().into_iter().map(|finding| finding.summary).collect()
+    }
+
+    #[test]
+    fn retention_is_compared_in_one_unit() {
+        let configs = [("log.retention.hours", "1"), ("log.retention.minutes", "60"), ("log.retention.hours", "-1")];
+        let expected = "log.retention.ms differs between the nodes: -1 on node 3; 3600000 on nodes 1, 2";
+        assert_eq!(summaries(&nodes("static", &configs)), [expected]);
+    }
+
+    #[test]
+    fn a_controller_needs_the_line_only_while_the_metadata_has_no_value() {
+        let older = nodes("static", &[(MIN_ISR, "2")]);
+        assert_eq!(summaries(&older), ["min.insync.replicas differs between the nodes: 1 on node 9; 2 on node 1"]);
+        assert!(Nodes { stores_settings: true, ..older }.findings().is_empty());
+        assert!(nodes("cluster", &[(MIN_ISR, "2")]).findings().is_empty());
+    }
+
+    #[test]
+    fn an_overruled_file_is_named() {
+        let mut nodes = Nodes { stores_settings: true, ..nodes("static", &[(MIN_ISR, "2"); 2]) };
+        nodes.files.insert(1, FileSettings::new());
+        assert_eq!(summaries(&nodes), ["min.insync.replicas differs between the nodes: 1 on node 1; 2 on node 2"]);
+    }
+}

@@ -1,0 +1,73 @@
+//! The settings that nodes take from the metadata.
+
+use std::sync::Arc;
+
+use goatq_config::table;
+use goatq_controller::decide::settings::{MIN_ISR, SETTINGS};
+use goatq_controller::decide::topics::{CreateTopics, NewTopic};
+use goatq_runtime::clock::SystemClock;
+use goatq_storage::io::sim::SimDisk;
+use tokio::net::TcpSocket;
+
+use super::clocks::until;
+use crate::server::assembly::RunningNode;
+use crate::server::assembly::testing::started_with;
+
+async fn start(settings: &[(&str, &str)], min_isr: &str, disk: &Arc<SimDisk>, seed: u8) -> RunningNode {
+    let settings = [settings, &[("log.dirs", "/data"), (MIN_ISR.key, min_isr)]].concat();
+    started_with(&settings, disk.clone(), Arc::new(SystemClock::new()), seed).await
+}
+
+async fn create_topic(node: &RunningNode) {
+    node.node().submit(CreateTopics { topics: vec![NewTopic::named("t")], validate_only: false }).await.unwrap();
+    until("the partition is open", || node.node().partitions.get("t", 0).is_some()).await;
+}
+
+fn min_isr_of_partition(node: &RunningNode) -> usize {
+    node.node().partitions.get("t", 0).unwrap().config().min_insync_replicas
+}
+
+#[test]
+fn the_controller_knows_the_defaults() {
+    for setting in SETTINGS {
+        assert_eq!(table::broker_key(setting.key).unwrap().default, Some(setting.default));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_single_node_serves_with_its_new_value() {
+    let disk = Arc::new(SimDisk::new(1));
+    let settings = [("listeners", "PLAINTEXT://127.0.0.1:0")];
+    let node = start(&settings, "2", &disk, 1).await;
+    create_topic(&node).await;
+    node.shutdown().await;
+    let node = start(&settings, "1", &disk, 2).await;
+    assert_eq!(min_isr_of_partition(&node), 1);
+    assert_eq!(MIN_ISR.stored(&node.node().image()), Some("1"));
+    node.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_file_is_overruled_until_all_brokers_agree() {
+    // A bound socket reserves its port for the node that names it.
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.set_reuseaddr(true).unwrap();
+    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let voters = format!("1@{}", socket.local_addr().unwrap());
+    let listeners = format!("PLAINTEXT://127.0.0.1:0,CONTROLLER://{}", socket.local_addr().unwrap());
+    let common = [("cluster.id", "settings"), ("controller.quorum.voters", &*voters), ("node.silence.timeout.ms", "0")];
+    let voter = [&common[..], &[("listeners", &*listeners)]].concat();
+    let broker = [("node.id", "2"), ("process.roles", "broker"), ("listeners", "PLAINTEXT://127.0.0.1:0")];
+    let disk = Arc::new(SimDisk::new(1));
+    let first = start(&voter, "2", &disk, 1).await;
+    create_topic(&first).await;
+    let second = start(&[common, broker].concat(), "1", &Arc::new(SimDisk::new(2)), 2).await;
+    let default_of_second = || second.node().config.topic(None).min_insync_replicas;
+    assert_eq!(default_of_second(), 2);
+    first.shutdown().await;
+    let first = start(&voter, "1", &disk, 3).await;
+    assert_eq!(min_isr_of_partition(&first), 1);
+    until("the other broker follows", || default_of_second() == 1).await;
+    second.shutdown().await;
+    first.shutdown().await;
+}
