@@ -6,6 +6,7 @@
 //! - [`network`]: the transport interface between quorum nodes. [`wire`]: message encoding. [`pieces`]: snapshot
 //!   chunks. [`admission`]: which nodes may join the quorum. [`voters`]: which may vote.
 //! - `history`, `origin` and `guard`: the checks that keep wiped or restored disks from starting a second history.
+//! - `interrupt`: ends a replication stream whose entries cannot be read.
 //! - `salvage`: replaces a damaged metadata folder with its intact part. `missing`: the limits on a node that did so.
 
 use std::fmt;
@@ -18,6 +19,7 @@ pub(crate) mod disk;
 pub mod entry;
 pub(crate) mod guard;
 pub(crate) mod history;
+mod interrupt;
 pub mod log_store;
 pub mod membership;
 pub(crate) mod missing;

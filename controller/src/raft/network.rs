@@ -8,13 +8,14 @@ use std::{collections::BTreeMap, future::Future, pin::Pin, sync::Arc, time::Dura
 
 use bytes::Bytes;
 use bytestring::ByteString;
+use futures_util::{Stream, TryFutureExt, future::BoxFuture, stream::BoxStream};
 use openraft::{
     AnyError, EntryPayload, OptionalSend, RaftNetworkFactory, RaftNetworkV2,
     errors::{RPCError, ReplicationClosed, StreamingError, Unreachable},
-    network::RPCOption,
+    network::{RPCOption, stream_append_sequential},
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
-        VoteRequest, VoteResponse,
+        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
+        TransferLeaderResponse, VoteRequest, VoteResponse,
     },
     type_config::alias::{SnapshotOf, VoteOf},
 };
@@ -24,6 +25,7 @@ use parking_lot::RwLock;
 use super::{
     Entry, LogId, Membership, MetadataRaft, QuorumNode, SnapshotMeta, Vote,
     guard::{HistoryGuard, NodeClient},
+    interrupt::interruptible,
     snapshot::{self, SnapshotData},
 };
 use crate::{
@@ -318,16 +320,23 @@ fn append_timeout(entries: &[Entry], heartbeat: Duration) -> Duration {
 impl RaftNetworkV2<MetadataRaft> for Peer {
     type SnapshotData = SnapshotData;
 
+    fn stream_append<'s, S>(
+        &'s mut self,
+        input: S,
+        option: RPCOption,
+    ) -> BoxFuture<'s, Rpc<BoxStream<'s, Rpc<StreamAppendResult<MetadataRaft>>>>>
+    where
+        S: Stream<Item = AppendEntriesRequest<MetadataRaft>> + OptionalSend + Unpin + 'static,
+    {
+        Box::pin(stream_append_sequential(self, input, option).map_ok(interruptible))
+    }
+
     async fn append_entries(
         &mut self,
         mut rpc: AppendEntriesRequest<MetadataRaft>,
         option: RPCOption,
     ) -> Rpc<AppendEntriesResponse<MetadataRaft>> {
         self.verify(rpc.vote, rpc.leader_commit, APPEND_BASE_TIMEOUT.max(option.soft_ttl())).await?;
-        if rpc.entries.is_empty() && self.network.guard.log.is_unreadable_after(rpc.prev_log_id) {
-            // Raft purges no entry that it is trying to send, so the repair needs this attempt to end.
-            return Err(Unreachable::new(&AnyError::error("the local metadata log is being repaired")).into());
-        }
         let kept = entries_within(&rpc.entries, APPEND_BYTES);
         let partial = kept < rpc.entries.len();
         rpc.entries.truncate(kept);

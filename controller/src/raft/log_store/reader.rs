@@ -15,7 +15,7 @@ use openraft::{
 };
 
 use super::{LogReader, io_error, offset};
-use crate::raft::{Entry, LogId, MetadataRaft, disk::blocking, entry, log_id};
+use crate::raft::{Entry, LogId, MetadataRaft, disk::blocking, entry, interrupt::interrupt_stream, log_id};
 
 /// Bytes of entries per read.
 const READ_BYTES: usize = 1 << 20;
@@ -46,11 +46,6 @@ impl LogReader {
     pub(crate) async fn repair_requested(&self) {
         self.shared.has_repair_task.store(true, Ordering::Relaxed);
         self.shared.repair.notified().await;
-    }
-
-    /// Whether a node whose log ends at `last` needs an entry that cannot be read.
-    pub(crate) fn is_unreadable_after(&self, last: Option<LogId>) -> bool {
-        self.shared.failed_read.lock().is_some_and(|failed| last.is_none_or(|last| offset(last.index) < failed))
     }
 
     /// Repeats the last failed read, and returns its offset if it still fails.
@@ -147,15 +142,20 @@ impl RaftLogReader<MetadataRaft> for LogReader {
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<EntryOf<MetadataRaft>>> {
-        let (from, upper) = self.clamp_range(&(start..end));
-        if from >= upper {
+        if start >= end {
             return Ok(Vec::new());
         }
-        match self.read(from, upper).await {
-            // An error would stop Raft. Without entries it retries, and sends a snapshot after the repair.
-            Err(_) if self.shared.has_repair_task.load(Ordering::Relaxed) => Ok(Vec::new()),
-            read => read,
+        let (from, upper) = self.clamp_range(&(start..end));
+        if from != offset(start) || from >= upper {
+            // The log was purged or truncated after Raft chose the range.
+            interrupt_stream().await;
+            return Err(io_error(format!("entry {start} is not in the metadata log")));
         }
+        let read = self.read(from, upper).await;
+        if read.is_err() && self.shared.has_repair_task.load(Ordering::Relaxed) {
+            interrupt_stream().await;
+        }
+        read
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<VoteOf<MetadataRaft>>> {
