@@ -237,16 +237,26 @@ fn a_batch_that_is_too_large_to_decode_makes_the_log_uncleanable() {
 
 #[test]
 fn a_tombstone_outlasts_its_horizon_while_a_replica_needs_it() {
+    check_tombstones([(2_000, Some(0), 1), (3_000, None, 1), (4_000, Some(0), 0)]);
+}
+
+#[test]
+fn a_horizon_from_a_clock_that_was_behind_does_not_come_early() {
+    check_tombstones([(2_000, Some(5_000), 1), (7_000, Some(0), 1), (9_000, Some(0), 0)]);
+}
+
+/// Compacts at each time and delay, and checks how many tombstones are left.
+fn check_tombstones(runs: [(i64, Option<i64>, i32); 3]) {
     let bench = Bench::new(1, config());
     bench.append(batch(BatchOptions::default(), 1_000, &[(Some("deleted"), None)])).unwrap();
-    for (now_ms, keeps_tombstones, tombstones) in [(2_000, false, 1), (3_000, true, 1), (4_000, false, 0)] {
+    for (now_ms, delay_ms, tombstones) in runs {
         for _ in 0..10 {
             bench.append(batch(BatchOptions::default(), 1_000, &[(Some("other"), Some("value"))])).unwrap();
         }
         bench.sync();
         let (high_watermark, throttle) = (bench.log.log_end_offset(), &mut |_| true);
         let options = CompactOptions { now_ms, high_watermark, map_bytes: 1 << 16, seed: 1, throttle };
-        bench.log.compact_within(options, 0, keeps_tombstones).unwrap();
+        bench.log.compact_delayed(options, 0, delay_ms).unwrap();
         let batches = batches_of(&wait(bench.log.read(0, 1 << 20, i64::MAX, true).unwrap().load()).unwrap());
         let at_start = batches.iter().map(|batch| batch.header()).filter(|header| header.base_offset == 0);
         assert_eq!(at_start.map(|header| header.record_count).sum::<i32>(), tombstones, "at {now_ms}");

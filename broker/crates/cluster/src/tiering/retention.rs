@@ -140,8 +140,9 @@ impl Tiering {
     /// Lowers `end` to the first record that a queue still needs. Such records stay on the replicas.
     async fn without_held(&self, task: &ReplicaTask, end: i64, by_size: i64) -> Result<i64> {
         let stop = task.stop.clone();
+        let delay_ms = self.clock.deletion_delay_ms().unwrap_or(0);
         self.on_disk(task, move |partition, now_ms| {
-            partition.deletable_end(end, by_size, now_ms, || stop.is_cancelled())
+            partition.deletable_end(end, by_size, now_ms.saturating_sub(delay_ms), || stop.is_cancelled())
         })
         .await
     }

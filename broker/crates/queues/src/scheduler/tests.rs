@@ -345,3 +345,14 @@ fn an_unconfirmed_clock_expires_nothing() {
     assert_eq!(queue.fetch("a", 1), NONE);
     assert_eq!(queue.ack("a", &[0], ACCEPT), Ok(()));
 }
+
+#[test]
+fn a_clock_that_is_behind_delays_expiry_by_as_much() {
+    let mut queue = Fixture::new("");
+    queue.produce(&["goatq-ttl-ms=10", "goatq-ttl-ms=10"]);
+    queue.now.expiry_delay_ms = Some(100);
+    queue.advance(109);
+    assert_eq!(queue.fetch("a", 1), [0]);
+    queue.advance(1);
+    assert_eq!(queue.fetch("a", 1), NONE);
+}
