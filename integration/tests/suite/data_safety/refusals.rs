@@ -51,7 +51,7 @@ fn wrong_ids_and_directories_are_refused() {
     std::fs::remove_dir_all(data.join("__cluster_metadata-0")).unwrap();
     assert_refused(root, &[], "is gone");
     assert_refused(root, &[&new_metadata], "has no metadata log");
-    assert_eq!(std::fs::read(data.join(".goatq-format")).unwrap(), b"4\n");
+    assert_eq!(std::fs::read(data.join(".goatq-format")).unwrap(), b"5\n");
     std::fs::write(data.join(".goatq-format"), "99\n").unwrap();
     assert_refused(root, &[], "a release that supports level 99");
 

@@ -77,14 +77,14 @@ fn data_of_a26beba_opens_whole_and_keeps_its_level_until_it_is_raised() {
     producer.commit_transaction(CLIENT_TIMEOUT).unwrap();
     assert_whole(&node);
 
-    upgrade(&node, &["--dry-run"], true, "All nodes support level 4");
-    upgrade(&node, &["--level", "99"], false, "supports levels 1 to 4");
+    upgrade(&node, &["--dry-run"], true, "All nodes support level 5");
+    upgrade(&node, &["--level", "99"], false, "supports levels 1 to 5");
     while_stopped(&mut node, || {});
     assert_eq!((metric(&node, FORMAT_LEVEL), node.data().join(".goatq-format").exists()), (1, false));
 
     upgrade(&node, &[], true, "from 1 to 4");
     while_stopped(&mut node, || {});
-    assert_eq!(metric(&node, FORMAT_LEVEL), 4);
+    assert_eq!(metric(&node, FORMAT_LEVEL), 5);
     upgrade(&node, &["--level", "1"], false, "cannot be lowered");
     assert_whole(&node);
 }
