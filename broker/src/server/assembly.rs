@@ -199,7 +199,10 @@ impl RunningNode {
     /// Hands partition leadership to other brokers, and quorum leadership to another voter.
     async fn leave_cluster(&self) {
         let config = self.node.config.current();
-        if self.node.controller.votes_alone() || self.node.controller.has_other_history() {
+        let controller = &self.node.controller;
+        let has_successor = !config.quorum.is_standalone(self.node.id)
+            && controller.image().brokers.iter().any(|broker| broker.id != self.node.id && broker.may_lead());
+        if (controller.votes_alone() && !has_successor) || controller.has_other_history() {
             return;
         }
         if self.dirs.iter().any(|dir| dir.health().is_poisoned()) {
@@ -219,7 +222,7 @@ impl RunningNode {
                 () = drain.finish() => handover.await,
             }
         }
-        self.node.controller.resign(QUORUM_HANDOVER_TIMEOUT.max(config.quorum.election_timeout)).await;
+        controller.resign(QUORUM_HANDOVER_TIMEOUT.max(config.quorum.election_timeout)).await;
     }
 
     async fn close_directories(&self) {
