@@ -336,7 +336,7 @@ impl<'a> Change<'a> {
 
     /// Recomputes the ELR.
     fn update_elr(&mut self) {
-        let needed = self.min_insync.min(self.after.replicas.len());
+        let needed = self.after.needed_in_sync(self.min_insync);
         if self.unclean || self.after.isr.len() >= needed {
             self.after.elr.clear();
             return;

@@ -27,7 +27,7 @@ impl UnfitNodes {
         }
         let partitions = image.topics.iter().flat_map(|topic| {
             let min_insync = defaults.min_insync(image, &topic.name);
-            topic.partitions.iter().map(move |partition| (partition, min_insync.min(partition.replicas.len())))
+            topic.partitions.iter().map(move |partition| (partition, partition.needed_in_sync(min_insync)))
         });
         let mut hosted = partitions.filter(|(partition, _)| partition.replicas.contains(&id)).peekable();
         if self.on_probation.contains(&id) && self.faults_of(id).all(|fault| fault == NodeFault::StalledDisk) {

@@ -34,6 +34,8 @@ pub(crate) struct IsrSummary {
     pub(crate) has_local: bool,
     pub(crate) in_sync: usize,
     pub(crate) replicas: usize,
+    /// The most replicas that a commit can need, whatever `min.insync.replicas` is.
+    pub(crate) max_needed: usize,
 }
 
 impl IsrSummary {

@@ -49,6 +49,12 @@ pub struct PartitionProposal {
 impl Partition {
     /// Applies the controller's leader and replica assignment. Ignores older epochs (invariant 3).
     pub fn assign(&self, assignment: Assignment<'_>, now: Duration) {
+        self.assign_with_elr(assignment, &[], now);
+    }
+
+    /// Like [`Self::assign`], for a partition that may have eligible leader replicas.
+    #[doc(hidden)]
+    pub fn assign_with_elr(&self, assignment: Assignment<'_>, elr: &[i32], now: Duration) {
         let mut follower = self.follower.lock();
         let mut leader = self.leader.lock();
         let current_epoch = self.leader_epoch();
@@ -60,14 +66,16 @@ impl Partition {
         self.adding_local_replica.store(adding.contains(&self.context.node_id), Ordering::Release);
         self.replicated.store(replicas.len() > 1, Ordering::Release);
         let has_local = isr.contains(&self.context.node_id);
-        *self.isr_summary.lock() = IsrSummary { has_local, in_sync: isr.len(), replicas: replicas.len() };
+        // A controller of release 0.6 counts the adding replicas. If it keeps an ELR, it relies on that count.
+        let max_needed = if elr.is_empty() { replicas.len().saturating_sub(adding.len()) } else { replicas.len() };
+        *self.isr_summary.lock() = IsrSummary { has_local, in_sync: isr.len(), replicas: replicas.len(), max_needed };
         let replicas = Replicas { partition_epoch, replicas, isr };
         let effects = if assignment.leader_epoch == current_epoch {
             debug_assert!(
                 current_epoch == NONE || assignment.leader == self.leader().0,
                 "{self:?} has one leader per epoch: {assignment:?}"
             );
-            self.update_leader(&mut leader, |leader| leader.on_replicas(replicas, now))
+            self.update_leader(&mut leader, |leader| leader.on_assignment(replicas, self.needed_in_sync(), now))
         } else {
             let leads = assignment.leader == self.context.node_id;
             if leader.is_some() {
@@ -133,6 +141,12 @@ impl Partition {
         }
     }
 
+    /// Returns `min.insync.replicas`, or the replication factor if that is lower.
+    pub(crate) fn needed_in_sync(&self) -> usize {
+        let max_needed = self.isr_summary.lock().max_needed;
+        self.config().min_insync_replicas.min(max_needed)
+    }
+
     fn leader_start(&self, epoch: i32) -> LeaderStart {
         LeaderStart {
             node: self.context.node_id,
@@ -140,7 +154,7 @@ impl Partition {
             log_end: self.log().log_end_offset(),
             durable_end: self.log().durable_end(),
             high_watermark: self.high_watermark.reached(),
-            min_insync: self.config().min_insync_replicas,
+            min_insync: self.needed_in_sync(),
             max_lag: self.context.max_lag,
         }
     }

@@ -280,10 +280,9 @@ impl Partition {
 
     /// Updates the topic config. The log's own settings are updated separately ([`Log::reconfigure`]).
     pub fn set_config(&self, config: Arc<TopicConfig>) {
-        let min_insync = config.min_insync_replicas;
         *self.config.write() = config;
         let mut leader = self.leader.lock();
-        let effects = leader.as_mut().map(|leader| leader.on_min_insync(min_insync));
+        let effects = leader.as_mut().map(|leader| leader.on_min_insync(self.needed_in_sync()));
         self.apply_effects(leader, effects);
     }
 

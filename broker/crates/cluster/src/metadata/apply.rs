@@ -410,7 +410,7 @@ impl Parts {
             if let Err(error) = partition.adopt_remote(&assignment(assigned)) {
                 return self.await_space(key, &partition, "continue after its tiered records", &error);
             }
-            partition.assign(assignment(assigned), self.clock.monotonic());
+            partition.assign_with_elr(assignment(assigned), &assigned.elr, self.clock.monotonic());
             partition.set_mirrored(is_mirrored);
             self.report_directory(key, assigned);
         }

@@ -94,7 +94,6 @@ impl Topic {
         let settings = Settings {
             min_insync: live.topic(image.config(&resource)).min_insync_replicas,
             full_min_insync: usize::try_from(self.full_min_insync).unwrap_or(1),
-            max_moves: balance.moves_per_broker,
         };
         let step = self.growth.next_step(&partitions, &Vec::from_iter(brokers), settings);
         // That leader may have restarted since the reassignment, and forgotten that the minimum is due.

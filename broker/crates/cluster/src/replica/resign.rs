@@ -127,7 +127,7 @@ pub(super) fn resignation(
     let others = partition.isr.iter().copied().filter(|id| *id != partition.leader && !declining.contains(id));
     let successors = others.filter(|id| image.brokers.may_lead(*id) && !partition.is_lost(*id));
     let isr: Vec<_> = successors.map(|id| (id, UNKNOWN_EPOCH)).collect();
-    (isr.len() >= min_insync.min(partition.replicas.len()).max(1)).then_some(NewIsr {
+    (isr.len() >= partition.needed_in_sync(min_insync).max(1)).then_some(NewIsr {
         topic_id,
         partition: index,
         leader_epoch: partition.leader_epoch,

@@ -269,6 +269,12 @@ impl Leader {
         Effects::moved(self.advance())
     }
 
+    /// Like [`Self::on_replicas`], with the minimum ISR that holds for these replicas.
+    pub(crate) fn on_assignment(&mut self, replicas: Replicas<'_>, min_insync: usize, now: Duration) -> Effects {
+        self.min_insync = min_insync;
+        self.on_replicas(replicas, now)
+    }
+
     fn set_followers(&mut self, replicas: Replicas<'_>, now: Duration) {
         let old = std::mem::take(&mut self.followers);
         for id in replicas.replicas.iter().filter(|id| **id != self.node) {

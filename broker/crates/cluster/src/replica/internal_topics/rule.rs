@@ -27,7 +27,6 @@ pub(super) struct Settings {
     pub(super) min_insync: usize,
     /// The minimum once the topic has all its replicas.
     pub(super) full_min_insync: usize,
-    pub(super) max_moves: usize,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -70,7 +69,7 @@ impl Growth {
     ) -> Option<Step> {
         debug_assert!(self.is_due, "only a topic that should grow has steps");
         if partitions.iter().any(|partition| partition.target.len() < MAX_REPLICAS) {
-            let targets = place(partitions, brokers, settings);
+            let targets = place(partitions, brokers);
             return (!targets.is_empty()).then_some(Step::Reassign(targets));
         }
         let wanted = settings.full_min_insync.min(MAX_REPLICAS);
@@ -81,12 +80,11 @@ impl Growth {
 }
 
 /// Adds replicas in new racks first, and then on the brokers with the fewest. Leaders stay.
-fn place(partitions: &[Replicas], brokers: &[Broker], settings: Settings) -> Vec<Target> {
+fn place(partitions: &[Replicas], brokers: &[Broker]) -> Vec<Target> {
     let mut counts: BTreeMap<i32, usize> = BTreeMap::new();
     for id in partitions.iter().flat_map(|partition| &partition.target) {
         *counts.entry(*id).or_default() += 1;
     }
-    let moving = partitions.iter().filter(|partition| partition.is_moving).count();
     let mut targets = Vec::new();
     for (index, partition) in (0..).zip(partitions).filter(|(_, it)| !it.is_moving && it.leader >= 0) {
         let mut target = partition.target.clone();
@@ -97,11 +95,8 @@ fn place(partitions: &[Replicas], brokers: &[Broker], settings: Settings) -> Vec
             *counts.entry(best.id).or_default() += 1;
             target.push(best.id);
         }
-        // Such a partition commits nothing until a new replica has caught up, so few copy at a time.
-        let needs_new_replica = partition.target.len() < settings.min_insync;
-        let must_wait = needs_new_replica && moving + targets.len() >= settings.max_moves;
         // A second broker may be there to replace the first, whose drain a second replica would block.
-        if target.len() == MAX_REPLICAS && target != partition.target && !must_wait {
+        if target.len() == MAX_REPLICAS && target != partition.target {
             targets.push((index, Some(target)));
         }
     }
@@ -112,7 +107,7 @@ fn place(partitions: &[Replicas], brokers: &[Broker], settings: Settings) -> Vec
 mod tests {
     use super::*;
 
-    const SETTINGS: Settings = Settings { min_insync: 1, full_min_insync: 2, max_moves: 1 };
+    const SETTINGS: Settings = Settings { min_insync: 1, full_min_insync: 2 };
 
     fn on(target: &[i32]) -> Replicas {
         Replicas { target: target.to_vec(), leader: target[0], in_sync: target.len(), is_moving: false }
@@ -151,16 +146,15 @@ mod tests {
     fn replicas_spread_over_racks_and_usable_brokers() {
         let partitions =
             [on(&[1]), on(&[1]), Replicas { is_moving: true, ..on(&[1]) }, Replicas { leader: -1, ..on(&[1]) }];
-        let targets = place(&partitions, &brokers("aaDbbc"), SETTINGS);
+        let targets = place(&partitions, &brokers("aaDbbc"));
         assert_eq!(targets, [(0, Some(vec![1, 4, 6])), (1, Some(vec![1, 5, 6]))]);
     }
 
     #[test]
-    fn growth_waits_for_three_brokers_and_a_higher_minimum_copies_few_partitions_at_a_time() {
+    fn growth_waits_for_three_brokers() {
         let partitions = [on(&[1]), on(&[1])];
-        let settings = Settings { min_insync: 2, ..SETTINGS };
-        assert_eq!(place(&partitions, &brokers("aa"), SETTINGS), []);
-        assert_eq!(place(&partitions, &brokers("aaa"), settings), [(0, Some(vec![1, 2, 3]))]);
+        assert_eq!(place(&partitions, &brokers("aa")), []);
+        assert_eq!(place(&partitions, &brokers("aaa")), [0, 1].map(|index| (index, Some(vec![1, 2, 3]))));
     }
 
     #[test]
