@@ -53,6 +53,7 @@ pub(crate) mod subjects;
 pub mod tokens;
 pub mod topics;
 pub mod undelete;
+pub(crate) mod unreachable;
 
 /// Maximum partitions created by one request, as in Kafka. Larger requests are rejected before any work is done.
 pub const MAX_PARTITIONS_PER_REQUEST: usize = 10_000;

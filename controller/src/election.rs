@@ -314,6 +314,11 @@ impl<'a> Change<'a> {
         self.after.directory(replica).unwrap_or(Uuid::ZERO)
     }
 
+    /// Returns the partition without the change.
+    pub(crate) fn before(&self) -> &'a PartitionImage {
+        self.before
+    }
+
     /// Returns the leader after the change.
     pub fn leader(&self) -> i32 {
         self.after.leader

@@ -18,8 +18,8 @@ impl UnfitNodes {
         self.faults.iter().filter(move |(other, _)| *other == id).map(|(_, fault)| *fault)
     }
 
-    /// Whether a broker may be fenced, and stays so. With a present fault, fit brokers must be able to lead one of its
-    /// partitions. On probation it works, so they must be able to commit in all of them.
+    /// Whether a broker may be fenced, and stays so. If it takes no metadata, fit brokers must be able to lead one of
+    /// its partitions. Otherwise it still serves clients, so they must be able to commit in all of them.
     pub(crate) fn gives_way(&self, id: i32, image: &MetadataImage, defaults: &TopicDefaults) -> bool {
         let is_fit = |other: &i32| image.brokers.may_lead(*other) && self.faults_of(*other).next().is_none();
         if self.faults_of(id).next().is_none() || !image.brokers.iter().any(|broker| is_fit(&broker.id)) {
@@ -30,7 +30,12 @@ impl UnfitNodes {
             topic.partitions.iter().map(move |partition| (partition, partition.needed_in_sync(min_insync)))
         });
         let mut hosted = partitions.filter(|(partition, _)| partition.replicas.contains(&id)).peekable();
-        if self.on_probation.contains(&id) && self.faults_of(id).all(|fault| fault == NodeFault::StalledDisk) {
+        let still_serves = |fault| match fault {
+            NodeFault::StalledDisk => self.on_probation.contains(&id),
+            NodeFault::UnreachableByBrokers | NodeFault::CannotConnectToBrokers => true,
+            _ => false,
+        };
+        if self.faults_of(id).all(still_serves) {
             return hosted.all(|(partition, needed)| partition.isr.iter().copied().filter(is_fit).count() >= needed);
         }
         hosted.peek().is_none() || hosted.any(|(partition, _)| partition.isr.iter().chain(&partition.elr).any(is_fit))
@@ -61,6 +66,17 @@ mod tests {
             replay(&mut image, &partition.into()).unwrap();
         }
         image
+    }
+
+    #[test]
+    fn a_bad_link_fences_no_broker_that_a_partition_needs() {
+        let defaults = TopicDefaults { min_insync_replicas: 2, ..TopicDefaults::default() };
+        for fault in [NodeFault::UnreachableByBrokers, NodeFault::CannotConnectToBrokers] {
+            let unfit = UnfitNodes { faults: vec![(1, fault)], on_probation: BTreeSet::new() };
+            for (factors, expected) in [(&[3][..], true), (&[1, 3], false), (&[2, 3], false)] {
+                assert_eq!(unfit.gives_way(1, &image(3, factors), &defaults), expected, "{fault:?} {factors:?}");
+            }
+        }
     }
 
     #[test]

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use super::{Controller, sessions::Fencing};
 use crate::{
-    decide::TopicDefaults,
+    decide::{TopicDefaults, unreachable::ReplaceLeader},
     image::MetadataImage,
     links::{Links, LocalState, NodeFault, Report, Verdict, unfit::UnfitNodes},
     planted::Planted,
@@ -196,6 +196,29 @@ impl Controller {
         let unfit = UnfitNodes { faults: links.unfit(), on_probation: links.on_probation() };
         drop(links);
         unfit.gives_way(id, image, &self.running.links.topic_defaults)
+    }
+
+    /// Returns the brokers that followers cannot reach, but that are not fenced.
+    pub(super) fn unreachable_leaders(&self, image: &MetadataImage) -> Vec<i32> {
+        let unreachable = self.unfit_nodes().into_iter().filter(|(_, fault)| *fault == NodeFault::UnreachableByBrokers);
+        unreachable.map(|(id, _)| id).filter(|id| image.brokers.may_lead(*id)).collect()
+    }
+
+    /// Leaves those brokers only the partitions that no other can lead.
+    pub(super) async fn replace_unreachable_leaders(&self, image: &MetadataImage) {
+        for id in self.unreachable_leaders(image) {
+            let unfit = self.unfit_nodes().into_iter().map(|(other, _)| other).chain([id]).collect();
+            let command = ReplaceLeader { id, unfit };
+            if command.is_needed(image)
+                && let Ok(partitions) = self.submit_here(command).await
+            {
+                tracing::warn!(
+                    broker = id,
+                    partitions,
+                    "moved leaderships off a broker that other brokers cannot reach"
+                );
+            }
+        }
     }
 
     /// Returns the unfit brokers whose fencing lets another replica serve, and the stalled ones that serve nothing.

@@ -107,6 +107,7 @@ impl Controller {
         }
         // Failed fencings are retried. Successful ones change the image, which wakes this task.
         if fencings.is_empty() {
+            self.replace_unreachable_leaders(&image).await;
             next_check.map(|next| running.started + next)
         } else {
             Some(Instant::now() + RETRY_BACKOFF)

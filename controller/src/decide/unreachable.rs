@@ -1,0 +1,44 @@
+//! Moves leaderships off a broker that followers cannot reach, but that stays unfenced because a partition needs it.
+
+use super::{Command, Context, Decision, brokers::partition_changes};
+use crate::image::{MetadataImage, PartitionImage};
+
+/// Elects a fit replica wherever one is eligible. The response is the number of partitions.
+#[derive(Debug, Clone)]
+pub(crate) struct ReplaceLeader {
+    pub(crate) id: i32,
+    /// All brokers with a fault, including this one.
+    pub(crate) unfit: Vec<i32>,
+}
+
+impl ReplaceLeader {
+    pub(crate) fn is_needed(&self, image: &MetadataImage) -> bool {
+        image.topics.all().flat_map(|topic| &topic.partitions).any(|partition| self.can_move(image, partition))
+    }
+
+    fn is_fit(&self, image: &MetadataImage, id: i32) -> bool {
+        image.brokers.may_lead(id) && !self.unfit.contains(&id)
+    }
+
+    fn can_move(&self, image: &MetadataImage, partition: &PartitionImage) -> bool {
+        let mut eligible = partition.isr.iter().chain(&partition.elr);
+        partition.leader == self.id && eligible.any(|id| self.is_fit(image, *id) && !partition.is_lost(*id))
+    }
+}
+
+impl Command for ReplaceLeader {
+    type Response = usize;
+    const IS_URGENT: bool = true;
+
+    fn decide(self, cx: &mut Context<'_>) -> Decision<usize> {
+        let is_fit = |id| self.is_fit(cx.image, id);
+        let records = partition_changes(cx, self.id, |change, _, _| {
+            if self.can_move(cx.image, change.before()) {
+                change.offline(self.id, is_fit).completed(is_fit)
+            } else {
+                change
+            }
+        });
+        Decision { response: records.len(), records }
+    }
+}
