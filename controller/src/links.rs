@@ -164,6 +164,8 @@ pub(crate) struct Links {
     suspects: BTreeSet<i32>,
     /// For how long another voter has been fitter to lead than this leader.
     outranked: Duration,
+    /// For how long this node still counts as cut off. Its links return one by one, and the last are not at fault.
+    reconnecting: Duration,
 }
 
 impl Links {
@@ -204,6 +206,8 @@ impl Links {
         self.local = local;
         self.blame_brokers(interval);
         self.outranked = if self.is_outranked() { self.outranked.saturating_add(interval) } else { Duration::ZERO };
+        self.reconnecting =
+            if self.is_cut_off() { self.timeout * SETTLE_TIMEOUTS } else { self.reconnecting.saturating_sub(interval) };
         due
     }
 
@@ -316,16 +320,24 @@ impl Links {
         self.stall.is_suspended() && (!self.stall.is_on_probation() || self.fitter_voter().is_some())
     }
 
-    /// On the active controller, returns the nodes at fault.
-    pub(crate) fn faults(&self) -> BTreeSet<(i32, NodeFault)> {
-        // A stalled broker that polls for its requests stops responding to beacons too.
+    fn one_way_faults(&self) -> BTreeSet<(i32, NodeFault)> {
+        // A stalled broker that polls for its requests may stop responding to beacons too.
         let is_stalled = |peer: &Peer| peer.report.as_ref().is_some_and(|report| report.is_stalled);
         let one_way =
             self.peers.iter().filter(|(_, peer)| peer.one_way >= self.timeout * SETTLE_TIMEOUTS && !is_stalled(peer));
         let fault = |peer: &Peer| if peer.is_heard() { NodeFault::Unreachable } else { NodeFault::CannotConnect };
-        let mut faults: BTreeSet<_> = one_way.map(|(id, peer)| (*id, fault(peer))).collect();
-        let are_most = faults.len() > self.linked().count() + 1;
-        if !faults.is_empty() && (are_most || self.is_outranked()) {
+        one_way.map(|(id, peer)| (*id, fault(peer))).collect()
+    }
+
+    /// Whether most of this node's links work in one direction only.
+    fn is_cut_off(&self) -> bool {
+        self.one_way_faults().len() > self.linked().count() + 1
+    }
+
+    /// On the active controller, returns the nodes at fault.
+    pub(crate) fn faults(&self) -> BTreeSet<(i32, NodeFault)> {
+        let mut faults = self.one_way_faults();
+        if !faults.is_empty() && (!self.reconnecting.is_zero() || self.is_outranked()) {
             faults = [(self.local_id, NodeFault::CutOffController)].into();
         }
         let absent = self.peers.iter().filter(|(_, peer)| peer.absent >= self.timeout * SETTLE_TIMEOUTS);

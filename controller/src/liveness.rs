@@ -152,6 +152,15 @@ impl BrokerSessions {
         if self.are_most(one_way.len()) { one_way } else { Vec::new() }
     }
 
+    /// Leaves these brokers half of their session, so that they can reconnect once the controller's own fault ends.
+    pub(crate) fn prolong(&mut self, is_spared: impl Fn(i32) -> bool, now: Duration) {
+        let earliest = now.saturating_sub(self.timeout / 2);
+        for (_, session) in self.sessions.iter_mut().filter(|(id, _)| is_spared(**id)) {
+            session.last_heartbeat = session.last_heartbeat.max(earliest);
+            session.last_append = session.last_append.map(|last| last.max(earliest));
+        }
+    }
+
     /// Returns the id and epoch of each broker that still sends heartbeats but has taken no metadata for the timeout.
     pub(crate) fn without_metadata(&self, now: Duration) -> Vec<(i32, i64)> {
         let starves = |it: &Session| {

@@ -96,6 +96,7 @@ impl SilenceDetector {
     }
 
     pub(crate) fn record_beacon(&mut self, mut beacon: Beacon) {
+        self.on_return(beacon.node_id);
         beacon.timeout = beacon.timeout.max(self.timeout);
         self.nodes.insert(beacon.node_id, WatchedNode { beacon, age: Duration::ZERO });
     }
@@ -103,9 +104,18 @@ impl SilenceDetector {
     /// Records another message from a node. A missed node is no longer watched until its next beacon; otherwise a broker
     /// whose beacons alone fail would be fenced again after each heartbeat.
     pub(crate) fn record_contact(&mut self, id: i32) {
+        self.on_return(id);
         match self.nodes.get_mut(&id) {
             Some(node) if !node.is_missed() => node.age = Duration::ZERO,
             _ => drop(self.nodes.remove(&id)),
+        }
+    }
+
+    /// If a node returns while this voter misses most, the voter itself was probably cut off. The others are about to
+    /// reconnect too, and are left to their sessions.
+    fn on_return(&mut self, id: i32) {
+        if self.nodes.get(&id).is_some_and(WatchedNode::is_missed) && self.missed().count() * 2 > self.nodes.len() + 1 {
+            self.nodes.retain(|_, node| !node.is_missed());
         }
     }
 

@@ -208,3 +208,15 @@ fn a_controller_on_probation_works_on_if_no_voter_is_fitter() {
         assert!(!cluster.node(1).distrusts_disk());
     }
 }
+
+#[test]
+fn links_that_heal_one_by_one_accuse_no_broker() {
+    let mut cluster = Cluster::new(1, 3);
+    cluster.blocked.extend([(1, 2), (1, 3), (1, 4)]);
+    cluster.run(10);
+    while cluster.blocked.pop_first().is_some() {
+        cluster.run(1);
+        assert_eq!(cluster.node(1).unfit(), []);
+    }
+    assert_eq!(cluster.faults(), []);
+}

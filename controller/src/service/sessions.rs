@@ -125,15 +125,17 @@ impl Controller {
     fn review(&self, image: &MetadataImage) -> Review {
         let running = &self.running;
         let (status, now, is_outranked) = (self.status(), running.started.elapsed(), self.is_outranked());
+        let has_majority = self.leads_majority();
         let mut sessions = running.sessions.lock();
         sessions.follow(image.brokers.unfenced().map(|broker| (broker.id, broker.epoch)), now);
         sessions.record_appends(|id| last_append(&status, id), now);
 
-        let silent = sessions.expired(now).into_iter().map(|broker| (broker, "its heartbeat session expired"));
-        let starved = sessions.without_metadata(now).into_iter().map(|broker| (broker, "it takes no metadata"));
         let is_planted = running.planted.is_some_and(Planted::leads_while_unreachable);
         let spared = if is_planted { Vec::new() } else { sessions.spared(now) };
-        let expired = silent.chain(starved).filter(|((id, _), _)| !is_outranked && !spared.contains(id)).collect();
+        sessions.prolong(|id| !has_majority || is_outranked || spared.contains(&id), now);
+        let silent = sessions.expired(now).into_iter().map(|broker| (broker, "its heartbeat session expired"));
+        let starved = sessions.without_metadata(now).into_iter().map(|broker| (broker, "it takes no metadata"));
+        let expired = silent.chain(starved).collect();
 
         let lost = running.lost.lock();
         let mut suspected: Vec<_> = lost.suspected().filter_map(|id| Some((id, sessions.epoch(id)?))).collect();
@@ -144,9 +146,7 @@ impl Controller {
         let (disconnected, to_probe): (Vec<_>, Vec<_>) =
             suspected.into_iter().partition(|(id, _)| lost.is_gone(*id, Duration::ZERO, now));
         let probes = to_probe.iter().filter_map(|(id, _)| Some(lost.end(*id)?.min(now.saturating_add(PROBE_INTERVAL))));
-        // The session of a spared broker is over, and must not cause a busy loop.
-        let expiry = sessions.next_expiry().map(|expiry| if expiry > now { expiry } else { now + RETRY_BACKOFF });
-        let next_check = probes.chain(expiry).min();
+        let next_check = probes.chain(sessions.next_expiry()).min();
         drop((lost, sessions));
         self.request_heartbeats(to_probe.iter().map(|(id, _)| *id));
         Review { expired, disconnected, next_check }

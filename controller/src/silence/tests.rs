@@ -113,3 +113,13 @@ fn a_broker_is_fenced_only_where_that_restores_a_partition() {
     assert!(to_fence(EPOCH + 1, &[3, 1]).is_empty(), "another process has registered");
     assert!(after(Beacon { broker_epoch: None, ..beacon(3, &[]) }, 6, 1).silent_brokers().is_none());
 }
+
+#[test]
+fn the_first_node_that_reconnects_does_not_get_the_others_fenced() {
+    let mut detector = SilenceDetector::new(1, TIMEOUT);
+    (2..=4).for_each(|id| detector.record_beacon(beacon(id, &[])));
+    (0..6).for_each(|_| detector.tick([1].into()));
+    assert_eq!(detector.silent().count(), 3);
+    detector.record_beacon(beacon(2, &[]));
+    assert!(!is_any_silent(&detector));
+}

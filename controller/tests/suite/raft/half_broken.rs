@@ -134,3 +134,17 @@ async fn new_partitions_avoid_full_brokers_while_another_has_room() {
         assert!(fenced(&quorum, leader).is_empty());
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_one_way_cut_that_heals_link_by_link_fences_no_broker() {
+    let (quorum, leader) = start(false).await;
+    let before = quorum.node(leader).image().applied_index;
+    quorum.network.blocked.lock().extend(others(leader).map(|node| (node, leader)));
+    sleep(Duration::from_secs(20)).await;
+    for node in others(leader) {
+        quorum.network.blocked.lock().remove(&(node, leader));
+        quorum.node(node).heartbeat(heartbeat_of(&quorum.node(node), node)).await.unwrap().unwrap();
+        sleep(Duration::from_secs(2)).await;
+    }
+    assert_eq!(quorum.node(leader).image().applied_index, before);
+}
