@@ -36,6 +36,7 @@ pub mod configs;
 pub mod directories;
 pub mod elect_leaders;
 pub mod features;
+pub(crate) mod fencing;
 #[doc(hidden)]
 pub mod log_starts;
 pub mod losses;

@@ -5,7 +5,8 @@
 //!
 //! **Eligible leader replicas.** The high watermark does not advance while the ISR is below `min.insync.replicas`. A
 //! replica that leaves the ISR in that state, or whose departure causes it, therefore has all committed records: it
-//! joins the ELR and may lead. The ELR is cleared once the ISR is large enough again.
+//! joins the ELR and may lead. So does one that leaves a partition without a leader. The ELR is cleared once there is
+//! a leader, and the ISR is large enough again.
 //!
 //! **A restarted replica** ([`RestartState`]) leaves the ISR. It may join the ELR if its log is complete, but not if it
 //! may have lost records. In that case, if it was the last ISR member, an ELR member replaces it. With an empty ELR it
@@ -342,7 +343,7 @@ impl<'a> Change<'a> {
     /// Recomputes the ELR.
     fn update_elr(&mut self) {
         let needed = self.after.needed_in_sync(self.min_insync);
-        if self.unclean || self.after.isr.len() >= needed {
+        if self.unclean || (self.after.has_leader() && self.after.isr.len() >= needed) {
             self.after.elr.clear();
             return;
         }

@@ -62,6 +62,7 @@ mod leader;
 mod links;
 pub(crate) mod open;
 mod queue;
+mod registration;
 mod rejoin;
 mod repair;
 mod reports;
@@ -315,6 +316,10 @@ struct Running {
     request_timeout: Duration,
     started: Instant,
     sessions: Mutex<BrokerSessions>,
+    /// False on a standalone node.
+    monitors_sessions: bool,
+    /// On the leader: the ids and epochs of the unfenced brokers whose process has ended, and the evidence.
+    ended: Mutex<BTreeMap<(i32, i64), &'static str>>,
     /// Lock order: after `sessions`.
     lost: Mutex<LostNodes>,
     beacons: beacons::Beacons,

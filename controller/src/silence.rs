@@ -119,6 +119,11 @@ impl SilenceDetector {
         }
     }
 
+    /// Whether a node's beacons arrive in time.
+    pub(crate) fn hears(&self, id: i32) -> bool {
+        self.nodes.get(&id).is_some_and(|node| !node.is_late())
+    }
+
     /// Returns the nodes that this voter misses.
     pub(crate) fn missed(&self) -> impl Iterator<Item = i32> + '_ {
         self.nodes.iter().filter(|(_, node)| node.is_missed()).map(|(id, _)| *id)

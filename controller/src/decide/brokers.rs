@@ -167,7 +167,7 @@ impl Command for RegisterBroker {
 }
 
 impl RegisterBroker {
-    fn check(&self, image: &MetadataImage) -> Result<(), RegisterBrokerError> {
+    pub(crate) fn check(&self, image: &MetadataImage) -> Result<(), RegisterBrokerError> {
         if self.id < 0 {
             return Err(RegisterBrokerError::Id(self.id));
         }
@@ -351,9 +351,18 @@ pub(super) fn partition_changes(
     broker: i32,
     change: impl for<'a> Fn(Change<'a>, &str, (Uuid, i32)) -> Change<'a>,
 ) -> Vec<MetadataRecord> {
+    changes_on(cx, &[broker], change)
+}
+
+/// Like [`partition_changes`], for the partitions with a replica on any of `brokers`.
+pub(super) fn changes_on(
+    cx: &Context<'_>,
+    brokers: &[i32],
+    change: impl for<'a> Fn(Change<'a>, &str, (Uuid, i32)) -> Change<'a>,
+) -> Vec<MetadataRecord> {
     let mut records = Vec::new();
     for topic in cx.image.topics.all() {
-        let affected = (0..).zip(&topic.partitions).filter(|(_, partition)| partition.replicas.contains(&broker));
+        let affected = (0..).zip(&topic.partitions).filter(|(_, it)| it.replicas.iter().any(|id| brokers.contains(id)));
         let mut begin = None;
         for (index, partition) in affected {
             let unchanged = begin.get_or_insert_with(|| cx.changes_of(&topic.name))(partition);

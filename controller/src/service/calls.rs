@@ -158,7 +158,8 @@ macro_rules! calls {
 
         /// Whether the named call is an urgent command.
         pub(crate) fn is_urgent(name: &str) -> bool {
-            [$((stringify!($command), <$command as Command>::IS_URGENT)),*].contains(&(name, true))
+            name == RegisterBroker::NAME
+                || [$((stringify!($command), <$command as Command>::IS_URGENT)),*].contains(&(name, true))
         }
 
         /// Dispatches another node's call by name.
@@ -183,12 +184,12 @@ calls! {
     ConfigureWithOwner, SetMirrorOwner, SwapSqsValue,
     ChangeMirror, CreateMirror,
     AllocateProducerIds, AlterPartition, AssignDirectories, ChangeBroker, CreateAcls,
-    DeleteAcls, DeleteTopics, ElectLeaders, ElectLongest, RegisterBroker, ReportLosses, UnregisterBroker;
+    DeleteAcls, DeleteTopics, ElectLeaders, ElectLongest, ReportLosses, UnregisterBroker;
     AlterConfigs, IncrementalAlterConfigs, CompareClock, CreatePartitions, CreateTopics, DescribeUsage, ReadSnapshot,
     AlterPartitionReassignments, ExtendedReport,
     AddVoter, Announce, BrokerHeartbeat, Describe, DescribeFormat, ForgetNode, LogDiverged, ProbeLog,
     DescribeSettings, ReportSettings,
-    BeaconCall, ConfirmLoss, RemoveVoter, RequestStop, Superseded, UpdateFeatures, WantHeartbeat
+    BeaconCall, ConfirmLoss, RegisterBroker, RemoveVoter, RequestStop, Superseded, UpdateFeatures, WantHeartbeat
 }
 
 async fn handle_json<C: LeaderRequest>(controller: &Controller, body: &[u8]) -> Result<Bytes, SubmitError> {

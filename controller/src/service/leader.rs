@@ -115,6 +115,7 @@ impl Controller {
             let now = self.running.started.elapsed();
             self.running.sessions.lock().record_heartbeat(beat.id, beat.epoch, beat.applied, now);
             self.record_contact(beat.id);
+            self.running.ended.lock().remove(&(beat.id, beat.epoch));
             if u64::try_from(beat.id).ok() == Some(*self.running.raft.node_id()) {
                 self.running.local_applied.fetch_max(beat.applied, Ordering::AcqRel);
             }

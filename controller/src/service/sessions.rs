@@ -8,7 +8,10 @@ use tokio::time::Instant;
 
 use super::{Controller, QuorumStatus, disconnects::PROBE_INTERVAL};
 use crate::{
-    decide::brokers::{BrokerChange, ChangeBroker},
+    decide::{
+        brokers::registered,
+        fencing::{FenceBrokers, absent_successors},
+    },
     image::MetadataImage,
     planted::Planted,
 };
@@ -65,8 +68,11 @@ impl Controller {
 
     /// Whether a fenced broker takes metadata again, and no other fault keeps it out.
     pub(super) fn may_unfence(&self, id: i32) -> bool {
-        last_append(&self.status(), id) < self.running.election_timeout * RESPONSIVE_TIMEOUTS
-            && !self.gives_way(id, &self.image())
+        self.takes_metadata(&self.status(), id) && !self.gives_way(id, &self.image())
+    }
+
+    fn takes_metadata(&self, status: &QuorumStatus, id: i32) -> bool {
+        last_append(status, id) < self.running.election_timeout * RESPONSIVE_TIMEOUTS
     }
 
     /// Checks the sessions once and returns the deadline for the next check. `logged` holds the brokers whose fencing
@@ -75,6 +81,7 @@ impl Controller {
         let running = &self.running;
         if !running.is_leader() {
             running.sessions.lock().forget();
+            running.ended.lock().clear();
             logged.clear();
             return self.elect_if_leader_dead().await.map(|next| running.started + next);
         }
@@ -88,30 +95,77 @@ impl Controller {
         }
         let image = self.image();
         let Review { expired: mut fencings, disconnected, next_check } = self.review(&image);
+        let has_expired = !fencings.is_empty();
         let silent = self.silent_brokers_to_fence(&image).into_iter();
         fencings.extend(silent.map(|broker| (broker, "it was silent for node.silence.timeout.ms")));
         fencings.extend(self.unfit_brokers_to_fence(&image));
         fencings.extend(self.former_local_broker(&image));
         let unconfirmed = disconnected.into_iter().filter(|broker| fencings.iter().all(|(other, _)| other != broker));
-        let confirm = |broker: (i32, i64)| async move { self.confirm_loss(broker.0).await.then_some(broker) };
-        let confirmed = join_all(unconfirmed.map(confirm)).await.into_iter().flatten();
-        fencings.extend(confirmed.map(|broker| (broker, "its connections closed and it sent no heartbeat")));
+        let ended = self.ended_brokers(unconfirmed.collect()).await;
+        fencings.extend(ended);
+        if fencings.is_empty() {
+            logged.clear();
+            self.replace_unreachable_leaders(&image).await;
+            return next_check.map(|next| running.started + next);
+        }
+        let Some(fencings) = self.with_absent_successors(fencings, has_expired) else {
+            return Some(Instant::now() + PROBE_INTERVAL);
+        };
         logged.retain(|broker| fencings.iter().any(|(other, _)| other == broker));
-        for &((id, epoch), reason) in &fencings {
+        for ((id, epoch), reason) in fencings {
             if logged.insert((id, epoch)) {
                 tracing::warn!(broker = id, epoch, "fencing broker: {reason}");
             }
-            if let Err(error) = self.submit_here(ChangeBroker { id, epoch, change: BrokerChange::Fence }).await {
-                tracing::debug!(broker = id, %error, "failed to fence broker; retrying");
-            }
+        }
+        if let Err(error) = self.submit_here(FenceBrokers(logged.clone())).await {
+            tracing::debug!(%error, "failed to fence brokers; retrying");
         }
         // Failed fencings are retried. Successful ones change the image, which wakes this task.
-        if fencings.is_empty() {
-            self.replace_unreachable_leaders(&image).await;
-            next_check.map(|next| running.started + next)
-        } else {
-            Some(Instant::now() + RETRY_BACKOFF)
+        Some(Instant::now() + RETRY_BACKOFF)
+    }
+
+    /// Returns the unfenced brokers whose process has ended. Asks the other voters about the `disconnected` ones.
+    async fn ended_brokers(&self, mut disconnected: Vec<(i32, i64)>) -> Vec<Fencing> {
+        disconnected.retain(|broker| !self.running.ended.lock().contains_key(broker));
+        let confirm = |broker: (i32, i64)| async move { self.confirm_loss(broker.0).await.then_some(broker) };
+        let confirmed = join_all(disconnected.into_iter().map(confirm)).await.into_iter().flatten();
+        let image = self.image();
+        let mut ended = self.running.ended.lock();
+        ended.extend(confirmed.map(|broker| (broker, "its connections closed and it sent no heartbeat")));
+        ended.retain(|(id, epoch), _| registered(&image, *id, *epoch).is_ok_and(|broker| !broker.fenced));
+        ended.iter().map(|(broker, reason)| (*broker, *reason)).collect()
+    }
+
+    /// Adds the absent brokers that would be left with a partition. Returns `None` if they still have time to respond:
+    /// they are not silent, and no session has expired.
+    fn with_absent_successors(&self, mut fencings: Vec<Fencing>, has_expired: bool) -> Option<Vec<Fencing>> {
+        let image = self.image();
+        let leaving: Vec<i32> = fencings.iter().map(|((id, _), _)| *id).collect();
+        let successors = absent_successors(&image, &leaving, &self.absent_brokers(&image));
+        let silent = self.silent_nodes();
+        if !has_expired && successors.iter().any(|id| !silent.contains(id)) {
+            return None;
         }
+        for broker in successors.into_iter().filter_map(|id| image.brokers.get(id)) {
+            fencings.push(((broker.id, broker.epoch), "it has failed together with another broker"));
+        }
+        Some(fencings)
+    }
+
+    /// Returns the unfenced brokers that have disconnected, or that this controller has not recently heard from.
+    pub(super) fn absent_brokers(&self, image: &MetadataImage) -> BTreeSet<i32> {
+        let running = &self.running;
+        let status = self.status();
+        let mut absent = BTreeSet::new();
+        for broker in image.brokers.unfenced() {
+            let has_ended = running.ended.lock().contains_key(&(broker.id, broker.epoch));
+            let has_disconnected = running.lost.lock().end(broker.id).is_some();
+            let is_heard = self.takes_metadata(&status, broker.id) || running.beacons.detector.lock().hears(broker.id);
+            if has_ended || has_disconnected || !is_heard {
+                absent.insert(broker.id);
+            }
+        }
+        absent
     }
 
     /// Returns this node's broker if the node has restarted without that role. It has no session that could expire.

@@ -118,6 +118,8 @@ async fn open_and_run(
         request_timeout: config.patience,
         started: Instant::now(),
         sessions: Mutex::new(BrokerSessions::new(config.session_timeout, config.node_id)),
+        monitors_sessions: config.timing != QuorumTiming::ALONE,
+        ended: Mutex::default(),
         lost: Mutex::new(LostNodes::new(config.timing.lost_after)),
         beacons: Default::default(),
         links: super::links::LinkState::new(config.topic_defaults),
