@@ -462,8 +462,8 @@ impl Controller {
 
     /// Decides a command against the latest state, writes its records and returns once they are applied.
     ///
-    /// Waits while the queue is full. Dropping the future does not cancel the command. A non-leader forwards the
-    /// command and waits until its own image includes the change.
+    /// Waits while the queue is full. Dropping the future cancels the command only if it stays queued for a second. A
+    /// non-leader forwards the command and waits until its own image includes the change.
     ///
     /// # Errors
     /// Returns [`SubmitError::NotLeader`] if no leader was found in time, or [`SubmitError::Unknown`] if the leader was

@@ -3,13 +3,14 @@
 //! Commands that arrive while one entry is being written form the next entry. Every decision therefore sees all earlier
 //! ones, and commands share the cost of a sync.
 
-use std::{collections::VecDeque, sync::Arc};
+use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use bytes::{Bytes, BytesMut};
 use openraft::{
-    ReadPolicy, ServerState,
+    Instant as _, ReadPolicy, ServerState,
     async_runtime::watch::WatchReceiver,
     errors::{ClientWriteError, RaftError},
+    raft::ClientWriteResponse,
 };
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -31,11 +32,16 @@ use crate::{
 const BATCH_BYTES: usize = 1 << 20;
 /// Maximum attempts to decide a command when the image changes underneath it. Each retry implies a leader change.
 const MAX_ATTEMPTS: usize = 16;
+/// A command whose caller has given up is dropped if it has waited for this long.
+const MAX_ABANDONED_WAIT: Duration = Duration::from_secs(1);
 
 /// A queued command and its reply channel.
 pub(crate) trait Job: Send {
     /// See [`Command::IS_URGENT`].
     fn is_urgent(&self) -> bool;
+
+    /// Whether the command would take effect long after its caller has seen a timeout.
+    fn is_overdue(&self) -> bool;
 
     /// Decides the command. May be called again when the image has changed.
     fn decide(&mut self, cx: &mut Context<'_>) -> Vec<MetadataRecord>;
@@ -47,19 +53,24 @@ pub(crate) trait Job: Send {
 /// A command of one type.
 pub(crate) struct Submission<C: Command> {
     command: C,
+    submitted: Instant,
     response: Option<C::Response>,
     reply: oneshot::Sender<Result<C::Response, SubmitError>>,
 }
 
 impl<C: Command> Submission<C> {
     pub(crate) fn new(command: C, reply: oneshot::Sender<Result<C::Response, SubmitError>>) -> Self {
-        Submission { command, response: None, reply }
+        Submission { command, submitted: Instant::now(), response: None, reply }
     }
 }
 
 impl<C: Command> Job for Submission<C> {
     fn is_urgent(&self) -> bool {
         C::IS_URGENT
+    }
+
+    fn is_overdue(&self) -> bool {
+        self.reply.is_closed() && self.submitted.elapsed() > MAX_ABANDONED_WAIT
     }
 
     fn decide(&mut self, cx: &mut Context<'_>) -> Vec<MetadataRecord> {
@@ -130,6 +141,7 @@ impl Writer {
             if let Err(error) = self.wait_until_ready().await {
                 return complete_all(waiting.drain(..), Err(error));
             }
+            waiting.retain(|job| !job.is_overdue());
             let decided = self.decide(waiting).await;
             if decided.records.is_empty() {
                 return complete_all(decided.jobs, self.confirm_current(decided.based_on).await);
@@ -137,7 +149,7 @@ impl Writer {
             let records = decided.records.clone();
             let data = EntryData { based_on: decided.based_on, records: decided.records };
             let proposed = Instant::now();
-            match self.raft.client_write(data).await.inspect(|_| commits.lock().record(proposed.elapsed())) {
+            match self.propose(data, waiting).await.inspect(|_| commits.lock().record(proposed.elapsed())) {
                 Ok(written) if written.data == Applied::Done => {
                     commits.lock().unclean_elections += decided.unclean_elections;
                     return complete_all(decided.jobs, Ok(()));
@@ -153,6 +165,28 @@ impl Writer {
             }
         }
         complete_all(waiting.drain(..), Err(SubmitError::NotLeader { leader: None }));
+    }
+
+    /// Commits an entry. Without a majority that takes until one returns, so the commands behind it fail meanwhile.
+    /// They would otherwise act on what their callers knew long before.
+    async fn propose(
+        &mut self,
+        data: EntryData,
+        waiting: &mut VecDeque<Box<dyn Job>>,
+    ) -> Result<ClientWriteResponse<MetadataRaft>, RaftError<MetadataRaft, ClientWriteError<MetadataRaft>>> {
+        let lease = Duration::from_millis(self.raft.config().election_timeout_max);
+        let mut write = std::pin::pin!(self.raft.client_write(data));
+        loop {
+            if let Ok(written) = tokio::time::timeout(lease / 2, &mut write).await {
+                return written;
+            }
+            let metrics = self.raft.metrics().borrow_watched().clone();
+            let has_voters = metrics.membership_config.voter_ids().any(|voter| voter != metrics.id);
+            if has_voters && metrics.last_quorum_acked.is_none_or(|acked| acked.elapsed() > lease) {
+                self.queue.fill(waiting);
+                complete_all(waiting.drain(..), Err(SubmitError::NotLeader { leader: None }));
+            }
+        }
     }
 
     /// Confirms with a majority that the image of a decision without records was current. No commit shows that, and a

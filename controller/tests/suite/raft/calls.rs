@@ -8,7 +8,7 @@ use goatq_controller::{
         brokers::RegisterBroker,
         topics::{CreateTopics, NewTopic},
     },
-    image::PartitionImage,
+    image::{ConfigResource, PartitionImage},
     liveness::{BrokerHeartbeat, HeartbeatOutcome},
     service::{ClusterConfig, QuorumNode, SubmitError},
 };
@@ -215,4 +215,21 @@ async fn resigning_leader_transfers_leadership() {
     assert_eq!(status.term, term + 1);
     quorum.set(2).await;
     quorum.agree_on(2).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn commands_behind_an_entry_that_cannot_commit_never_take_effect() {
+    let quorum = Quorum::start().await;
+    quorum.set(1).await;
+    let leader = quorum.node(quorum.leader().await);
+    quorum.network.isolated.lock().extend(NODES);
+    for value in [2, 3] {
+        assert!(tokio::time::timeout(Duration::from_millis(100), leader.submit(set(value))).await.is_err());
+    }
+    let failed = tokio::time::timeout(Duration::from_secs(5), leader.submit_here(set(4))).await;
+    assert!(matches!(failed, Ok(Err(SubmitError::NotLeader { .. }))), "{failed:?}");
+    quorum.network.isolated.lock().clear();
+    tokio::time::sleep(Duration::from_secs(20)).await;
+    let image = leader.image();
+    assert!(matches!(image.configs.value(&ConfigResource::all_brokers(), "k"), Some("1" | "2")));
 }
