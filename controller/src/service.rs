@@ -385,9 +385,15 @@ impl Running {
         self.raft.server_metrics().borrow_watched().clone()
     }
 
+    /// Returns the configured controllers and the other voters in turn.
     fn next_server(&self) -> Option<(u64, QuorumNode)> {
-        let at = self.next_server.fetch_add(1, Ordering::Relaxed).checked_rem(self.servers.len())?;
-        self.servers.get(at).cloned()
+        let metrics = self.server_metrics();
+        let is_new = |id: &u64| *id != metrics.id && !self.configured_voters.contains(id);
+        let voters = metrics.membership_config.voter_ids().filter(is_new);
+        let mut servers = self.servers.clone();
+        servers.extend(voters.filter_map(|id| Some((id, self.members.get(id)?))));
+        let at = self.next_server.fetch_add(1, Ordering::Relaxed).checked_rem(servers.len())?;
+        servers.into_iter().nth(at)
     }
 }
 

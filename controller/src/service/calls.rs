@@ -311,7 +311,14 @@ impl Controller {
             let node = known.and_then(|id| Some((id, self.running.members.get(id)?)));
             // A leader with no announced endpoints may still be one of the bootstrap nodes.
             let reachable = node.filter(|(_, node)| !node.endpoints.is_empty() || self.running.servers.is_empty());
-            let Some((target, node)) = reachable.or_else(|| self.running.next_server()) else {
+            // The leader that a node remembers may have failed, and its successor cannot call a node that has moved.
+            let is_searching = call.name == Announce::NAME && self.quorum_problem().is_some();
+            let chosen = if is_searching {
+                self.running.next_server()
+            } else {
+                reachable.or_else(|| self.running.next_server())
+            };
+            let Some((target, node)) = chosen else {
                 return SendOutcome::NotSent;
             };
             let (deadline, may_repeat) = (call.deadline, call.is_heartbeat() && known == Some(target));

@@ -194,56 +194,14 @@ pub(super) async fn start_controller(
         peers.runtime().spawn(controller.clone().detect_silence(silence));
     }
     if !config.quorum.is_controller {
-        spawn_poller(starting, config, &own_endpoints(config, addresses), peers.clone(), controller.clone());
+        let polling = poller::run(peers.clone(), controller.clone(), configured_controllers(config));
+        let _context = peers.runtime().enter();
+        starting.spawn_until_cancelled(polling);
     }
     let device = Device::of(dirs.metadata.path(), starting.offload);
     let report = report_problems(controller.clone(), dirs.metadata.clone(), device, starting.health.clone());
     starting.spawn_until_cancelled(report);
     Ok((controller, peers))
-}
-
-/// Makes a broker-only node poll the controllers, unless they can connect to it.
-fn spawn_poller(
-    starting: &StartupContext,
-    config: &BrokerConfig,
-    endpoints: &[Endpoint],
-    peers: Arc<Peers>,
-    controller: Controller,
-) {
-    let is_secured = starting.config.polls_controllers();
-    let election_timeout = config.quorum.election_timeout;
-    let configured = configured_controllers(config);
-    let id = config.identity.node_id;
-    let stored = controller.status().learners.remove(&id).or_else(|| Some(controller.member(id)?.0));
-    let has_moved = stored.is_some_and(|node| node.endpoints != endpoints);
-    let polling = async move {
-        if !is_secured {
-            let is_unreached = poller::is_unreached(&controller, election_timeout).await
-                || (has_moved && loses_leader(&controller, election_timeout).await);
-            if !is_unreached {
-                return;
-            }
-            tracing::warn!(
-                "the active controller has not reached this broker's inter-broker listener, so the broker polls for \
-                 metadata. Check advertised.listeners if other brokers cannot reach it either"
-            );
-        }
-        poller::run(peers, controller, configured).await;
-    };
-    starting.spawn_until_cancelled(polling);
-}
-
-/// Returns whether the leader soon falls silent. It may have reached a broker only at that broker's former address.
-async fn loses_leader(controller: &Controller, election_timeout: Duration) -> bool {
-    /// Covers the change of the address, and the silence that counts as a problem.
-    const WATCHED_TIMEOUTS: usize = 10;
-    for _ in 0..WATCHED_TIMEOUTS {
-        tokio::time::sleep(election_timeout).await;
-        if controller.quorum_problem().is_some() {
-            return true;
-        }
-    }
-    false
 }
 
 /// Returns the runtime for quorum connections and beacons: a new thread's, except on a standalone or simulated node.
@@ -295,7 +253,8 @@ pub(super) struct PeerServers {
     pub(super) client_service: ClientServiceSender,
 }
 
-/// Starts serving other nodes on the controller listeners or, on a plaintext broker, the inter-broker listener.
+/// Starts serving other nodes on the controller listeners or, on a plaintext broker, the inter-broker listener. That
+/// one serves `cluster recover`, and a controller that the broker does not poll yet.
 pub(super) fn serve_peers(
     starting: &StartupContext,
     config: &BrokerConfig,

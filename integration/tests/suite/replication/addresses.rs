@@ -31,7 +31,6 @@ fn a_broker_starts_although_the_controllers_cannot_reach_its_address() {
     let closed = free_port().unwrap();
     broker.restart_with(&format!("advertised.listeners=PLAINTEXT://127.0.0.1:{closed}")).unwrap();
     wait_until("a ready broker", || Ok(broker.get("/readyz")?.contains("200 OK").then_some(()))).unwrap();
-    assert!(broker.log().contains("the broker polls for metadata"), "{}", broker.log());
     // One of these is the active controller.
     for id in 1..=3 {
         cluster.node(id).terminate().unwrap();

@@ -200,12 +200,15 @@ pub(crate) struct HelloResponse {
 pub(crate) struct PollRequest {
     /// The id of the broker's metadata log directory.
     pub(crate) directory_id: Uuid,
-    /// Whether this connection carries log entries and snapshots, or heartbeats and calls.
+    /// Whether this connection carries log entries and snapshots, or shorter requests.
     pub(crate) is_for_log: bool,
     /// Why there is no response.
     pub(crate) error: Option<ByteString>,
     /// The response body.
     pub(crate) response: Bytes,
+    /// Whether this connection carries beacons and calls. An older controller takes it for one with heartbeats.
+    #[field(tag = 0)]
+    pub(crate) is_for_calls: bool,
 }
 
 /// The controller's next request or, if it has none, the quorum leader.

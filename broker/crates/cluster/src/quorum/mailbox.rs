@@ -11,12 +11,33 @@ use goatq_controller::service::QuorumNode;
 use goatq_protocol::Uuid;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
+use tokio::time::Instant;
 
 use super::frame::{Key, PollRequest};
 use super::lane::{Outgoing, QUEUE, RequestError};
 
 /// How long a Poll waits for a request.
 pub(super) const MAX_WAIT: Duration = Duration::from_millis(500);
+/// A connection without a Poll for this long may be half open.
+const STALE_AFTER: Duration = MAX_WAIT.saturating_mul(3);
+
+/// What a polling connection carries. Each takes one request per round trip.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Traffic {
+    Log,
+    Heartbeats,
+    Calls,
+}
+
+impl Traffic {
+    fn of(poll: &PollRequest) -> Self {
+        match poll {
+            PollRequest { is_for_log: true, .. } => Self::Log,
+            PollRequest { is_for_calls: true, .. } => Self::Calls,
+            PollRequest { .. } => Self::Heartbeats,
+        }
+    }
+}
 
 /// The mailboxes by node id and connection id. The listener's connection limit bounds their number.
 #[derive(Default)]
@@ -24,7 +45,8 @@ pub(super) struct Mailboxes(Mutex<BTreeMap<(u64, u64), Arc<Mailbox>>>);
 
 pub(super) struct Mailbox {
     directory_id: Uuid,
-    is_for_log: bool,
+    traffic: Traffic,
+    last_poll: Mutex<Instant>,
     sender: mpsc::Sender<Outgoing>,
     delivery: tokio::sync::Mutex<Delivery>,
     /// The broker's endpoints, once a request has named them.
@@ -42,8 +64,14 @@ impl Mailboxes {
         let create = || {
             let (sender, queue) = mpsc::channel(QUEUE);
             let delivery = Delivery { queue, in_flight: None }.into();
-            let PollRequest { directory_id, is_for_log, .. } = *poll;
-            Arc::new(Mailbox { directory_id, is_for_log, sender, delivery, node: Mutex::default() })
+            Arc::new(Mailbox {
+                directory_id: poll.directory_id,
+                traffic: Traffic::of(poll),
+                last_poll: Instant::now().into(),
+                sender,
+                delivery,
+                node: Mutex::default(),
+            })
         };
         Arc::clone(self.0.lock().entry((node, connection)).or_insert_with(create))
     }
@@ -53,18 +81,29 @@ impl Mailboxes {
         self.0.lock().remove(&(node, connection))?.node.lock().take()
     }
 
-    /// Returns the queue of the node's newest connection, because an older one may be half open.
-    pub(super) fn sender(&self, id: u64, node: &QuorumNode, is_for_log: bool) -> Option<mpsc::Sender<Outgoing>> {
+    /// Returns the queue of the node's oldest live connection, so that a copy of its disk cannot take its place. If
+    /// all may be half open, returns the newest.
+    pub(super) fn sender(&self, id: u64, node: &QuorumNode, traffic: Traffic) -> Option<mpsc::Sender<Outgoing>> {
         let mailboxes = self.0.lock();
-        let mut own = mailboxes.range((id, 0)..=(id, u64::MAX)).rev().map(|(_, mailbox)| mailbox);
-        let has_disk = |mailbox: &Mailbox| node.directory_id.is_zero() || node.directory_id == mailbox.directory_id;
-        own.find(|mailbox| mailbox.is_for_log == is_for_log && has_disk(mailbox)).map(|mailbox| mailbox.sender.clone())
+        let find = |traffic| {
+            let own = mailboxes.range((id, 0)..=(id, u64::MAX)).map(|(_, mailbox)| mailbox);
+            let has_disk = |mailbox: &Mailbox| node.directory_id.is_zero() || node.directory_id == mailbox.directory_id;
+            let mut fitting = own.filter(|mailbox| mailbox.traffic == traffic && has_disk(mailbox));
+            fitting.clone().find(|mailbox| mailbox.last_poll.lock().elapsed() < STALE_AFTER).or(fitting.next_back())
+        };
+        let mailbox = match find(traffic) {
+            // A broker of release 0.6 has no connection for calls.
+            None if traffic == Traffic::Calls => find(Traffic::Heartbeats),
+            found => found,
+        };
+        mailbox.map(|mailbox| mailbox.sender.clone())
     }
 }
 
 impl Mailbox {
     /// Completes the request in flight with the response in `poll`, and waits up to [`MAX_WAIT`] for the next one.
     pub(super) async fn exchange(&self, poll: PollRequest) -> Option<(Key, Bytes)> {
+        *self.last_poll.lock() = Instant::now();
         let mut delivery = self.delivery.lock().await;
         if let Some(reply) = delivery.in_flight.take() {
             let error = poll.error.map(|reason| RequestError { reason: reason.to_string(), sent: true });
@@ -86,14 +125,29 @@ mod tests {
     use super::*;
 
     fn poll(response: &'static str) -> PollRequest {
-        PollRequest { directory_id: Uuid::from_u128(7), is_for_log: true, error: None, response: response.into() }
+        PollRequest {
+            directory_id: Uuid::from_u128(7),
+            is_for_log: true,
+            is_for_calls: false,
+            error: None,
+            response: response.into(),
+        }
     }
 
     fn send(mailboxes: &Mailboxes, disk: u128) -> Option<oneshot::Receiver<Result<Bytes, RequestError>>> {
         let node = QuorumNode { directory_id: Uuid::from_u128(disk), endpoints: Vec::new() };
-        let (sender, (reply, response)) = (mailboxes.sender(4, &node, true)?, oneshot::channel());
+        let (sender, (reply, response)) = (mailboxes.sender(4, &node, Traffic::Log)?, oneshot::channel());
         sender.try_send(Outgoing { key: Key::Hello, body: "request".into(), node, deadline: MAX_WAIT, reply }).ok()?;
         Some(response)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_second_process_gets_nothing_while_the_first_polls() {
+        let mailboxes = Mailboxes::default();
+        let [first, second] = [1, 2].map(|connection| mailboxes.open(4, connection, &poll("")));
+        let _response = send(&mailboxes, 7).unwrap();
+        assert!(second.exchange(poll("")).await.is_none());
+        assert!(first.exchange(poll("")).await.is_some());
     }
 
     #[tokio::test(start_paused = true)]
@@ -103,6 +157,7 @@ mod tests {
         assert!(send(&mailboxes, 8).is_none(), "another disk");
         let first = send(&mailboxes, 7).unwrap();
         assert_eq!(old.exchange(poll("")).await, Some((Key::Hello, "request".into())));
+        tokio::time::advance(STALE_AFTER).await;
         let new = mailboxes.open(4, 2, &poll("late"));
         let second = send(&mailboxes, 7).unwrap();
         assert!(new.exchange(poll("late")).await.is_some());

@@ -1,8 +1,7 @@
 //! Lets a broker-only node receive the controllers' requests over connections that it opens itself.
 //!
-//! Raft's leader sends to its observers, but in a secured Kafka cluster the controllers have no credentials for the
-//! brokers' listeners. Such a broker therefore polls every controller, and serves no quorum API on its own listeners.
-//! A plaintext broker polls only if the leader does not reach it at its start, as behind address translation.
+//! Raft's leader sends to its observers, but Kafka's controllers need neither a route to the brokers nor credentials
+//! for them. A broker therefore polls every controller.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,7 +18,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::frame::{Key, PollRequest, PollResponse};
 use super::handler::RequestHandler;
 use super::lane::{FailureLog, Lane, Outgoing, Shared};
-use super::mailbox::MAX_WAIT;
+use super::mailbox::{MAX_WAIT, Traffic};
 use super::transport::Peers;
 
 /// How often the set of controllers is updated.
@@ -36,30 +35,11 @@ struct Poller {
     leader: Mutex<Option<(u64, QuorumNode)>>,
 }
 
-/// Returns whether the quorum has a leader that does not reach this starting broker. Waits while it has none.
-pub async fn is_unreached(controller: &Controller, election_timeout: Duration) -> bool {
-    let overdue = async {
-        loop {
-            tokio::time::sleep(election_timeout).await;
-            if controller.describe().await.is_ok() {
-                break;
-            }
-        }
-        // The leader may be new, or may still back off from this broker's earlier process.
-        tokio::time::sleep(election_timeout * 2).await;
-    };
-    tokio::select! {
-        biased;
-        _ = controller.joined() => false,
-        () = overdue => true,
-    }
-}
-
 /// Polls the `configured` controllers, the voters and the leader until dropped.
 pub async fn run(peers: Arc<Peers>, controller: Controller, configured: BTreeMap<u64, QuorumNode>) {
     let handler = RequestHandler::new(controller.clone());
     let poller = Arc::new(Poller { shared: peers.shared(), handler, leader: Mutex::default() });
-    let mut running: BTreeMap<u64, (QuorumNode, [AbortOnDropHandle<()>; 2])> = BTreeMap::new();
+    let mut running: BTreeMap<u64, (QuorumNode, [AbortOnDropHandle<()>; 3])> = BTreeMap::new();
     loop {
         let voters = controller.status().voters.into_iter().filter_map(|(id, node)| {
             let endpoints = poller.shared.dialer.select(&node.endpoints).to_vec();
@@ -70,9 +50,10 @@ pub async fn run(peers: Arc<Peers>, controller: Controller, configured: BTreeMap
         targets.extend(configured.clone());
         running.retain(|id, (node, _)| targets.get(id) == Some(node));
         for (id, node) in targets {
-            let start =
-                |is_for_log| AbortOnDropHandle::new(tokio::spawn(poller.clone().poll(id, node.clone(), is_for_log)));
-            running.entry(id).or_insert_with(|| (node.clone(), [true, false].map(start)));
+            let start = |traffic| AbortOnDropHandle::new(tokio::spawn(poller.clone().poll(id, node.clone(), traffic)));
+            running
+                .entry(id)
+                .or_insert_with(|| (node.clone(), [Traffic::Log, Traffic::Heartbeats, Traffic::Calls].map(start)));
         }
         tokio::time::sleep(REFRESH_INTERVAL).await;
     }
@@ -80,7 +61,9 @@ pub async fn run(peers: Arc<Peers>, controller: Controller, configured: BTreeMap
 
 impl Poller {
     /// Polls one controller on one connection.
-    async fn poll(self: Arc<Self>, target: u64, node: QuorumNode, is_for_log: bool) {
+    async fn poll(self: Arc<Self>, target: u64, node: QuorumNode, traffic: Traffic) {
+        let is_for_log = traffic == Traffic::Log;
+        let is_for_calls = traffic == Traffic::Calls;
         let (lane, queue) = mpsc::channel(1);
         tokio::spawn(Lane { target, shared: self.shared.clone(), queue, failure_log: FailureLog::default() }.run());
         let directory_id = self.shared.own.directory_id;
@@ -92,7 +75,7 @@ impl Poller {
                 Err(error) => (Bytes::new(), Some(error.into())),
             };
             let polled = async {
-                let body = PollRequest { directory_id, is_for_log, error, response }.to_bytes(0).ok()?;
+                let body = PollRequest { directory_id, is_for_log, error, response, is_for_calls }.to_bytes(0).ok()?;
                 let (reply, response) = oneshot::channel();
                 lane.try_send(Outgoing { key: Key::Poll, body, node: node.clone(), deadline, reply }).ok()?;
                 PollResponse::from_bytes(response.await.ok()?.ok()?, 0).ok()

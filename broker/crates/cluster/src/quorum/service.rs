@@ -8,7 +8,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
+use goatq_config::listener::SecurityProtocol;
 use goatq_controller::Controller;
+use goatq_controller::raft::network::Loss;
 use goatq_controller::raft::wire;
 use goatq_net::service::Peer;
 use goatq_net::{CloseReason, ConnectionInfo, Outcome, Reply, Service, Started};
@@ -219,7 +221,9 @@ impl Quorum {
             return invalid("malformed Poll request");
         };
         let mailbox = self.shared.mailboxes.open(node, connection.id, &poll);
-        connection.extensions().keep(|| MailboxGuard { shared: self.shared.clone(), node, connection: connection.id });
+        let is_plaintext = self.access.open_listeners.contains(&connection.listener);
+        let guard = || MailboxGuard { shared: self.shared.clone(), node, connection: connection.id, is_plaintext };
+        connection.extensions().keep(guard);
         let (quorum, listener) = (self.clone(), connection.listener.clone());
         let response = async move {
             let response = match mailbox.exchange(poll).await {
@@ -240,17 +244,22 @@ impl Quorum {
     }
 }
 
-/// Closes a mailbox with its connection, and checks whether the broker's port is closed. The end of the connection
-/// alone proves nothing: a broker reconnects to renew its SASL session, and cannot be asked for a heartbeat meanwhile.
+/// Closes a mailbox with its connection, and checks whether the broker's port is closed. In a secured cluster, the
+/// end of the connection alone proves nothing: a broker reconnects to renew its SASL session, and cannot be asked for a
+/// heartbeat meanwhile.
 struct MailboxGuard {
     shared: Arc<Shared>,
     node: u64,
     connection: u64,
+    is_plaintext: bool,
 }
 
 impl Drop for MailboxGuard {
     fn drop(&mut self) {
-        if let Some(node) = self.shared.mailboxes.close(self.node, self.connection) {
+        let Some(node) = self.shared.mailboxes.close(self.node, self.connection) else { return };
+        if self.is_plaintext && node.endpoints.iter().all(|endpoint| endpoint.security == SecurityProtocol::Plaintext) {
+            self.shared.lost(self.node, &node, Loss::Ended);
+        } else {
             self.shared.runtime.spawn(self.shared.clone().probe(self.node, node));
         }
     }

@@ -24,6 +24,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::frame::Key;
 use super::identity::Identity;
 use super::lane::{FailureLog, Lane, Outgoing, QUEUE, RequestError, Shared};
+use super::mailbox::Traffic;
 use crate::dialer::NodeDialer;
 
 /// Maximum number of peer nodes.
@@ -151,8 +152,12 @@ impl Inner {
         deadline: Duration,
     ) -> Result<WireResponse, RequestError> {
         let not_sent = |reason: &str| RequestError { reason: reason.to_owned(), sent: false };
-        let mailbox =
-            self.shared.mailboxes.sender(target, node, candidates == [LaneKind::Raft]).map(|queue| (queue, None));
+        let traffic = match candidates {
+            [LaneKind::Raft] => Traffic::Log,
+            [LaneKind::Heartbeats] => Traffic::Heartbeats,
+            _ => Traffic::Calls,
+        };
+        let mailbox = self.shared.mailboxes.sender(target, node, traffic).map(|queue| (queue, None));
         let lane = mailbox.or_else(|| self.lane(target, candidates).map(|(queue, guard)| (queue, Some(guard))));
         let (lane, _in_flight) = lane.ok_or_else(|| not_sent("too many peer nodes"))?;
         let (reply, response) = oneshot::channel();
