@@ -58,6 +58,7 @@ mod forks;
 mod format;
 mod formation;
 mod full_brokers;
+mod identity;
 mod leader;
 mod links;
 pub(crate) mod open;
@@ -350,6 +351,8 @@ struct Running {
     membership_lock: tokio::sync::Mutex<()>,
     local: HostNode,
     directory_id: Uuid,
+    /// Tells this process from another with the same node id and directory id.
+    process_id: Uuid,
     configured_voters: BTreeSet<u64>,
     guard: Arc<HistoryGuard>,
     join_state: watch::Sender<formation::JoinState>,

@@ -26,10 +26,11 @@ pub enum Admission {
 /// Why a node was not admitted.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum Refusal {
-    /// A voter has a different disk.
+    /// Another process runs with the same id, or a voter has a different disk.
     #[error(
-        "voter {node} has log directory {expected}, but this node uses the same node.id with log directory {given}. Give \
-         it a node.id of its own; to replace the voter, stop the voter and start this node with the controller role"
+        "node {node} has log directory {expected}, but this node uses the same node.id with log directory {given}. Give \
+         it a node.id of its own and new log directories. To replace the other node, stop it first; a voter's \
+         replacement needs the controller role"
     )]
     SwappedDisk {
         /// The node.

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, FutureExt};
+use goatq_protocol::Uuid;
 use openraft::async_runtime::watch::WatchReceiver;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::time::Instant;
@@ -19,6 +20,7 @@ use super::{
     export::ReadSnapshot,
     forks::Superseded,
     format::DescribeFormat,
+    identity::Identify,
     reports::{DescribeUsage, ExtendedReport},
     settings::DescribeSettings,
     voters::{AddVoter, ForgetNode, RemoveVoter},
@@ -74,6 +76,9 @@ pub(crate) struct Announce {
     /// Whether the node may regain a vote that it lost with its disk.
     #[serde(default)]
     pub(crate) is_controller: bool,
+    /// See [`Identify`]. Absent up to release 0.6.
+    #[serde(default)]
+    pub(crate) process_id: Option<Uuid>,
 }
 
 /// Prompts any node to send its broker's heartbeat to the leader immediately.
@@ -100,6 +105,13 @@ impl LeaderRequest for Announce {
     type Answer = Result<(), Refusal>;
 
     async fn answer(self, controller: &Controller) -> Result<Self::Answer, SubmitError> {
+        if let Err(refusal) = controller.check_identity(&self).await? {
+            return Ok(Err(refusal));
+        }
+        if controller.has_wrong_address(&self).await {
+            // The voter announces itself again if the leader does not reach its old address either.
+            return Ok(Ok(()));
+        }
         controller.advance_rejoin(&self).await?;
         controller.admit(self).await
     }
@@ -188,7 +200,7 @@ calls! {
     AlterConfigs, IncrementalAlterConfigs, CompareClock, CreatePartitions, CreateTopics, DescribeUsage, ReadSnapshot,
     AlterPartitionReassignments, ExtendedReport,
     AddVoter, Announce, BrokerHeartbeat, Describe, DescribeFormat, ForgetNode, LogDiverged, ProbeLog,
-    DescribeSettings, ReportSettings,
+    DescribeSettings, Identify, ReportSettings,
     BeaconCall, ConfirmLoss, RegisterBroker, RemoveVoter, RequestStop, Superseded, UpdateFeatures, WantHeartbeat
 }
 

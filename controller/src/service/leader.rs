@@ -227,8 +227,12 @@ impl Controller {
         let node_id = i32::try_from(*self.running.raft.node_id()).unwrap_or(i32::MAX);
         let mut stop = self.running.stop.subscribe();
         loop {
-            let call =
-                self.call(Announce { node_id, node: node.clone(), is_controller: self.running.local.is_controller });
+            let call = self.call(Announce {
+                node_id,
+                node: node.clone(),
+                is_controller: self.running.local.is_controller,
+                process_id: Some(self.running.process_id),
+            });
             let response = tokio::select! {
                 response = call => response,
                 _ = stop.wait_for(|stop| *stop) => return false,
@@ -236,7 +240,7 @@ impl Controller {
             match response {
                 Ok(Ok(())) => return true,
                 Ok(Err(refusal)) => {
-                    tracing::error!(%refusal, "the quorum leader rejected this node");
+                    self.log_refusal(&node, &refusal).await;
                     self.running.refused.send_replace(Some(refusal));
                     return false;
                 }

@@ -16,7 +16,7 @@ impl Controller {
     ///
     /// Returns `Ok` when ordinary admission applies, and `NotLeader` to make the node retry.
     pub(super) async fn advance_rejoin(&self, announce: &Announce) -> Result<(), SubmitError> {
-        let Announce { node_id, node, is_controller: true } = announce else { return Ok(()) };
+        let Announce { node_id, node, is_controller: true, .. } = announce else { return Ok(()) };
         let next_step = || {
             let membership = self.stable_membership()?.ok_or_else(|| self.not_leader())?;
             Ok(rejoin_step(&membership, *node_id, node))

@@ -139,6 +139,8 @@ async fn open_and_run(
         membership_lock: tokio::sync::Mutex::default(),
         local,
         directory_id: config.directory_id,
+        // Another seed than the writer's, whose ids must differ.
+        process_id: Entropy::from_seed(config.seed.map(|byte| !byte)).uuid(),
         configured_voters: voters.keys().copied().collect(),
         guard,
         join_state: watch::Sender::new(JoinState::Waiting),

@@ -194,7 +194,7 @@ impl Lane {
             let node = first.node.clone();
             let reason = match self.establish(&node, &mut handshake_timeout).await {
                 Ok((stream, directory_id)) => {
-                    let node = QuorumNode { directory_id, ..node };
+                    let node = QuorumNode { directory_id, ..node.clone() };
                     let (leftover, reason) = self.exchange(stream, node, first, &mut backoff).await;
                     held = leftover;
                     match reason {
@@ -209,16 +209,21 @@ impl Lane {
                 }
             };
             let jitter = self.shared.jitter_rng.lock().next_u32();
-            self.back_off(backoff.next_delay_with_jitter(jitter), &reason).await;
+            let moved = self.back_off(backoff.next_delay_with_jitter(jitter), &node, &reason).await;
+            held = moved.or(held);
         }
     }
 
-    /// Fails incoming requests for the duration of the backoff.
-    async fn back_off(&mut self, time: Duration, reason: &str) {
+    /// Fails incoming requests for the duration of the backoff, unless one has another address. Returns that one.
+    async fn back_off(&mut self, time: Duration, failed: &QuorumNode, reason: &str) -> Option<Outgoing> {
         let until = Instant::now() + time;
         while let Ok(Some(outgoing)) = tokio::time::timeout_at(until, self.queue.recv()).await {
+            if outgoing.node.endpoints != failed.endpoints {
+                return Some(outgoing);
+            }
             outgoing.fail(reason, false);
         }
+        None
     }
 
     /// Connects and performs the handshakes. Adjusts their `timeout` for the next connection. Also returns the node's
