@@ -141,7 +141,7 @@ fn start_append(cx: RequestContext, request: ProduceRequest) -> Stage<impl Futur
     // If this uses up the budget, the connection yields before it reads its next request.
     offload::charge(cost).now_or_never();
     // Appends that need no fsync may already be complete.
-    pending.retain(|pending| !pending.is_satisfied(acks));
+    pending.retain(|pending| !pending.is_satisfied(&cx, acks));
     let waits_for_acks = acks != Acks::None || cx.connection.is_due_to_wait(cx.size);
     let is_complete = !blocks_connection && (pending.is_empty() || !waits_for_acks);
     if acks == Acks::None && (is_complete || (!blocks_connection && first_failure(&responses).is_some())) {

@@ -15,6 +15,7 @@ pub mod inter_broker;
 pub mod lifecycle;
 pub mod lost;
 pub mod metadata;
+pub mod pauses;
 pub mod peers;
 pub mod probes;
 pub mod quorum;

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
 use goatq_controller::Controller;
+use goatq_controller::decide::alter_partition::AlterPartition;
 use goatq_controller::decide::brokers::{RegisterBroker, RegisterBrokerError, UnknownBroker};
 use goatq_controller::decide::directories::{AssignDirectories, PlacedReplica};
 use goatq_controller::decide::losses::{ReportLosses, ShortReplica};
@@ -219,6 +220,26 @@ pub async fn send_heartbeats(registration: Registration, health: Arc<Health>, ca
             }
         }
     }
+}
+
+/// Waits until this broker has applied all that the active controller has decided so far.
+pub async fn refresh_metadata(registration: Registration) {
+    let controller = &registration.controller;
+    let mut backoff = BACKOFF;
+    loop {
+        // The heartbeat ends any suspicion. The empty change then queues behind a fencing that is not committed yet.
+        let empty = AlterPartition {
+            broker_id: registration.command.id,
+            broker_epoch: registration.epoch(),
+            partitions: Vec::new(),
+        };
+        if registration.heartbeat().await.is_ok() && controller.submit(empty).await.is_ok() {
+            break;
+        }
+        tokio::time::sleep(backoff.next_delay()).await;
+    }
+    let index = controller.image().applied_index;
+    registration.applied.watch().wait_for(|image| image.applied_index >= index).await.ok();
 }
 
 /// Waits until every local replica that has a leader is in the ISR, then marks the node as caught up. Ignores replicas

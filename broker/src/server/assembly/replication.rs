@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use goatq_cluster::dialer::NodeDialer;
 use goatq_cluster::inter_broker::InterBrokerClient;
+use goatq_cluster::lifecycle::{Registration, refresh_metadata};
 use goatq_cluster::lost::LostBrokers;
 use goatq_cluster::metadata::applied::AppliedMetadata;
 use goatq_cluster::peers::{PeerConfig, Peers, TcpPeers};
@@ -21,6 +22,7 @@ use goatq_partition::{Corruption, PartitionContext, PartitionProposal};
 use goatq_runtime::threads::workers::Workers;
 use goatq_runtime::throttle::Throttles;
 use parking_lot::Mutex;
+use tokio::runtime::Handle;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender};
 use tokio_util::sync::CancellationToken;
 
@@ -101,6 +103,21 @@ pub(super) fn start_fault_reports(starting: &StartupContext, node: &Node) {
     starting.spawn_until_cancelled(asking);
     let report = fencing::report(node.id, node.controller.clone(), node.applied.clone(), starting.health.clone());
     starting.spawn_until_cancelled(report);
+}
+
+/// Starts the task that notices a pause of this process, on the thread that sends its beacons.
+pub(super) fn watch_pauses(starting: &StartupContext, node: &Node, registration: Registration, runtime: &Handle) {
+    let quorum = &node.config.current().quorum;
+    if quorum.is_standalone(node.id) {
+        return;
+    }
+    let session = quorum.session_timeout;
+    let silence = node.config.silence().filter(|silence| silence.fences);
+    // The last beacon or heartbeat was sent some time before the pause.
+    let limit = silence.map_or(session / 2, |silence| (silence.timeout / 5 * 4).min(session / 2));
+    let watch = node.applied.pauses().clone().watch(limit, session, move || refresh_metadata(registration.clone()));
+    let _context = runtime.enter();
+    starting.spawn_until_cancelled(watch);
 }
 
 /// Starts the task that moves replicas between log directories. It reports their new locations on `misplaced`.

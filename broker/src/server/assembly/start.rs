@@ -269,6 +269,7 @@ async fn start_all(options: NodeOptions, mut starting: StartupContext) -> Result
     if let Some(registration) = &registration {
         start_broker_lifecycle(&starting, &node, registration, repairer, (receivers.misplaced, receivers.losses))
             .await?;
+        replication::watch_pauses(&starting, &node, registration.clone(), transport.runtime());
     }
     let sqs = super::sqs::start(&starting, &node, workers)?;
     let stop_turn = restarts::start(&starting, &node);

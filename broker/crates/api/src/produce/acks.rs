@@ -25,19 +25,37 @@ impl PendingAck {
     }
 
     /// Returns whether the append already satisfies `acks`.
-    pub(super) fn is_satisfied(&self, acks: Acks) -> bool {
+    pub(super) fn is_satisfied(&self, cx: &RequestContext, acks: Acks) -> bool {
         let Appended { last_offset, leader_epoch, .. } = self.appended;
-        match acks {
-            Acks::AllInSync => self.partition.is_committed(last_offset, leader_epoch),
-            Acks::Leader | Acks::None => self.partition.is_durable(last_offset, leader_epoch),
+        if acks == Acks::AllInSync || is_in_doubt(cx, acks) {
+            self.partition.is_committed(last_offset, leader_epoch)
+        } else {
+            self.partition.is_durable(last_offset, leader_epoch)
         }
+    }
+
+    async fn acknowledged(&self, cx: &RequestContext, acks: Acks) -> Result<(), CommitError> {
+        let Appended { last_offset, leader_epoch, .. } = self.appended;
+        self.partition.wait_acknowledged(acks == Acks::AllInSync, last_offset, leader_epoch).await?;
+        if is_in_doubt(cx, acks) { Box::pin(self.confirmed(cx)).await } else { Ok(()) }
+    }
+
+    /// Waits until the followers or the controller show that this broker still leads.
+    async fn confirmed(&self, cx: &RequestContext) -> Result<(), CommitError> {
+        let Appended { last_offset, leader_epoch, .. } = self.appended;
+        tokio::select! {
+            biased;
+            committed = self.partition.wait_acknowledged(true, last_offset, leader_epoch) => return committed,
+            () = cx.node.applied.pauses().until_certain() => {}
+        }
+        let leads = self.partition.is_durable(last_offset, leader_epoch) && !cx.node.is_fenced_unaware();
+        if leads { Ok(()) } else { Err(CommitError::NotLeader) }
     }
 
     async fn wait(&self, cx: &RequestContext, rule: AckRule) -> Result<(), ErrorCode> {
         let Self { partition, appended: Appended { last_offset, leader_epoch, .. }, .. } = self;
         let all_in_sync = rule.acks == Acks::AllInSync;
-        let acknowledged = partition.wait_acknowledged(all_in_sync, *last_offset, *leader_epoch);
-        match cx.connection.timer.limit(rule.deadline, acknowledged).await {
+        match cx.connection.timer.limit(rule.deadline, self.acknowledged(cx, rule.acks)).await {
             Some(Ok(())) if all_in_sync && partition.has_too_few_in_sync() => {
                 Err(ErrorCode::NotEnoughReplicasAfterAppend)
             }
@@ -55,6 +73,11 @@ impl PendingAck {
             None => Err(ErrorCode::RequestTimedOut),
         }
     }
+}
+
+/// Whether the leader's own copy is not enough for `acks=1`, because it has woken from a pause.
+fn is_in_doubt(cx: &RequestContext, acks: Acks) -> bool {
+    acks == Acks::Leader && cx.node.applied.pauses().is_in_doubt()
 }
 
 /// What a request waits for.

@@ -8,6 +8,8 @@ use goatq_controller::image::MetadataImage;
 use goatq_protocol::Uuid;
 use tokio::sync::watch;
 
+use crate::pauses::Pauses;
+
 /// There is no point in waiting longer, because the client retries.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -26,16 +28,22 @@ pub(super) struct DiskWork {
 pub struct AppliedMetadata {
     images: watch::Receiver<Arc<MetadataImage>>,
     disk_work: watch::Receiver<Option<DiskWork>>,
+    pauses: Pauses,
 }
 
 impl AppliedMetadata {
     /// Creates a handle that tracks `images`.
     pub fn new(images: watch::Receiver<Arc<MetadataImage>>) -> Self {
-        Self { images, disk_work: watch::channel(None).1 }
+        Self { images, disk_work: watch::channel(None).1, pauses: Pauses::default() }
     }
 
     pub(super) fn with_disk_work(self, disk_work: watch::Receiver<Option<DiskWork>>) -> Self {
         Self { disk_work, ..self }
+    }
+
+    /// Returns what tells whether a pause of this process may have outdated the image.
+    pub fn pauses(&self) -> &Pauses {
+        &self.pauses
     }
 
     /// Returns whether logs are still being created or deleted.
