@@ -233,3 +233,28 @@ async fn commands_behind_an_entry_that_cannot_commit_never_take_effect() {
     let image = leader.image();
     assert!(matches!(image.configs.value(&ConfigResource::all_brokers(), "k"), Some("1" | "2")));
 }
+
+#[tokio::test(start_paused = true)]
+async fn any_of_the_brokers_that_failed_together_may_lead() {
+    for returning in [7, 8, 9] {
+        let mut quorum = Quorum::start().await;
+        let leader = quorum.node(quorum.leader().await);
+        for id in [7, 8, 9] {
+            quorum.start_node(id).await;
+            leader.submit(register(number(id))).await.unwrap().unwrap();
+            // Their sessions end at different times.
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            assert!(!beat(&leader, number(id), false).await.fenced);
+        }
+        let topic = NewTopic { replication_factor: 3, ..NewTopic::named("t") };
+        leader.submit(CreateTopics { topics: vec![topic], validate_only: false }).await.unwrap();
+        quorum.network.isolated.lock().extend([7, 8, 9]);
+        tokio::time::sleep(Duration::from_secs(12)).await;
+        assert!(!partitions(&leader)[0].has_leader());
+        quorum.network.isolated.lock().remove(&returning);
+        tokio::time::sleep(Duration::from_secs(3)).await;
+        beat(&leader, number(returning), false).await;
+        let partition = partitions(&leader).remove(0);
+        assert_eq!((partition.leader, partition.elr), (number(returning), Vec::new()));
+    }
+}

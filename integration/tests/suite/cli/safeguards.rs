@@ -35,7 +35,7 @@ fn configs_that_stop_the_cluster_are_refused() {
 }
 
 #[test]
-fn membership_changes_and_moves_need_nodes_that_can_do_the_work() {
+fn membership_changes_need_working_nodes_and_a_move_stops_no_writes() {
     let (mut cluster, cli) = start_cluster(&["min.insync.replicas=2"]);
     let _broker = cluster.start_broker(4, CLUSTER_ID).unwrap();
     cli.ok("cluster wait --brokers 4");
@@ -48,7 +48,8 @@ fn membership_changes_and_moves_need_nodes_that_can_do_the_work() {
 
     cluster.node(3).kill().unwrap();
     wait_for_brokers(&cluster.nodes[0], 3).unwrap();
-    cli.fails("cluster move t --to 1,3 --no-wait", 1, "Broker 3 is down");
+    // The new replica does not count for min.insync.replicas, so the write below succeeds.
+    cli.ok("cluster move t --to 1,3 --no-wait");
     cli.fails("cluster remove-voter 2 -y", 1, "would be no majority");
     cli.ok("topic produce t --value still");
     cli.ok("cluster remove-voter 3 -y");

@@ -3,9 +3,13 @@
 use goatq_integration::client;
 use goatq_integration::cluster::{Cluster, create_topic, quorum, wait_for_brokers, wait_until};
 use goatq_integration::node::Node;
+use goatq_integration::peer::Peer;
 use goatq_integration::workload::Writer;
+use goatq_protocol::ErrorCode;
+use goatq_protocol::message::ProduceResponse;
 use rustix::process::Signal;
 
+use crate::replication::min_insync::{one_record, produce_until};
 use crate::replication::support::{PARTITIONS, TOPIC, await_isr_size, cluster, finish, leader, metric};
 
 fn controller(node: &Node) -> i32 {
@@ -94,4 +98,33 @@ fn a_controller_that_was_frozen_fences_no_broker() {
     await_beacons(&cluster);
     wait_for_brokers(broker, 2).unwrap();
     assert!(!voter.log().contains("fencing broker"), "{}", voter.log());
+}
+
+#[test]
+fn a_leader_that_was_replaced_during_a_pause_acknowledges_nothing() {
+    let mut cluster = cluster(&["node.silence.timeout.ms=1250"]);
+    await_beacons(&cluster);
+    let frozen = leader(&cluster.nodes[0], 0);
+    produce_until(cluster.node(frozen), 1, ErrorCode::None);
+    let mut producer = Peer::connect(cluster.node(frozen).address()).unwrap();
+    cluster.node(frozen).signal(Signal::STOP).unwrap();
+    await_isr_size(std::slice::from_ref(cluster.node(frozen % 3 + 1)), 2);
+    producer.send(1, &one_record(1).unwrap(), 9).unwrap();
+    cluster.node(frozen).signal(Signal::CONT).unwrap();
+    // It may also close the connection.
+    let response: Option<ProduceResponse> = producer.read_response(1, 9).unwrap();
+    assert!(response.is_none_or(|response| response.responses[0].partition_responses[0].error_code != 0));
+    wait_until("the pause is logged", || Ok(cluster.node(frozen).log().contains("was paused").then_some(()))).unwrap();
+}
+
+#[test]
+fn two_nodes_serve_after_a_power_failure_of_all_three() {
+    let mut cluster = cluster(&["min.insync.replicas=1"]);
+    cluster.nodes.iter().for_each(|node| node.signal(Signal::STOP).unwrap());
+    let returning = &mut cluster.nodes[..2];
+    returning.iter_mut().for_each(|node| node.kill().unwrap());
+    returning.iter_mut().for_each(|node| node.restart().unwrap());
+    await_isr_size(returning, 2);
+    let id = wait_until("a leader that runs", || Ok(Some(leader(&returning[0], 0)).filter(|id| *id != 3))).unwrap();
+    produce_until(cluster.node(id), -1, ErrorCode::None);
 }

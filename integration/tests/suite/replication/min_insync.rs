@@ -12,14 +12,18 @@ use rdkafka::consumer::{BaseConsumer, Consumer};
 
 use crate::replication::support::{TOPIC, assert_replicas_equal, await_isr_size, cluster, leader};
 
-/// Produces one record to the leader with the given `acks` and returns the error code.
-fn produce(node: &Node, acks: i16) -> anyhow::Result<ErrorCode> {
+/// Returns a request with one record for partition 0.
+pub(super) fn one_record(acks: i16) -> anyhow::Result<ProduceRequest> {
     let mut batch = BatchBuilder::new(BatchOptions::default());
     batch.push(NewRecord { timestamp: 1_700_000_000_000, value: Some(b"0 x"), ..NewRecord::default() })?;
     let data = PartitionProduceData { index: 0, records: Some(batch.build()?.into()) };
     let topic = TopicProduceData { name: TOPIC.into(), partition_data: vec![data], ..TopicProduceData::default() };
-    let request = ProduceRequest { acks, timeout_ms: 1_000, topic_data: vec![topic], ..ProduceRequest::default() };
-    let response = send_request(node, &request, 9)?;
+    Ok(ProduceRequest { acks, timeout_ms: 1_000, topic_data: vec![topic], ..ProduceRequest::default() })
+}
+
+/// Produces one record to the leader with the given `acks` and returns the error code.
+fn produce(node: &Node, acks: i16) -> anyhow::Result<ErrorCode> {
+    let response = send_request(node, &one_record(acks)?, 9)?;
     let code = response.responses[0].partition_responses[0].error_code;
     ErrorCode::from_code(code).ok_or_else(|| anyhow::anyhow!("unknown error code {code}"))
 }
