@@ -94,7 +94,7 @@ impl LiveConfig {
         self.with_layers(|layers| layers.authenticates(listener))
     }
 
-    /// Returns whether this node polls the controllers instead of accepting their connections.
+    /// Returns whether this node only polls the controllers, and accepts no connections from them.
     pub fn polls_controllers(&self) -> bool {
         let config = self.current();
         let mut used = config.quorum.listener_names.iter().take(1).chain([&config.network.inter_broker_listener]);

@@ -71,7 +71,7 @@ pub fn all() -> Vec<LastingFault> {
             }
         }
     }
-    // The active controller sends metadata to a broker-only node's inter-broker listener.
+    // Only the other brokers' probes find this, because the node polls for its metadata.
     let port = BlockedPort { port: PORT, direction: Direction::Inbound, action: Action::Drop, target: Target::Other };
     add("no-metadata", Cause::BrokerOnlyPort(port));
     for target in [Target::Active, Target::Other] {
