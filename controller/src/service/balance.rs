@@ -121,7 +121,8 @@ impl Controller {
                 Err(error) => tracing::debug!(%error, "failed to move leaderships off brokers in maintenance"),
             }
         }
-        if due.leaders {
+        // An unreachable broker would get back the leaderships that it has just given up.
+        if due.leaders && self.unreachable_leaders(image).is_empty() {
             self.elect_preferred_leaders(None).await;
         }
         let own = {
