@@ -5,6 +5,7 @@ pub(crate) mod churn;
 pub(crate) mod combined;
 pub(crate) mod damage_table;
 pub(crate) mod fail_back;
+pub(crate) mod incidents;
 pub(crate) mod lasting;
 pub(crate) mod mirror;
 pub(crate) mod neighbors;

@@ -11,6 +11,7 @@
 //! - `delays`: how long reads and blocking jobs take. [`overlaps`]: counts the reads whose log changed meanwhile.
 //! - [`operator`]: runs in which an operator wipes, swaps or restores disks and files, and scripted runs.
 //! - [`lasting`]: the topologies, faults and checks of runs in which a fault lasts.
+//! - [`incidents`]: the lasting and operator runs in which a cluster of any shape loses, regains and adds nodes.
 //! - [`goatq_traffic`]: clients, their history and the checks on it. `clients`: the clients of special runs.
 //! - [`invariants`]: one invariant per file. [`defect`]: planted defects that the invariants must detect.
 //!   [`hunt`]: the violation that each must cause.
@@ -23,6 +24,7 @@ pub mod defect;
 mod delays;
 mod disk_faults;
 pub mod hunt;
+pub mod incidents;
 pub mod invariants;
 pub mod isr_race;
 pub mod lasting;

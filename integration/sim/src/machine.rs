@@ -282,7 +282,7 @@ impl Machine {
         state.incarnation += 1;
         let mut seed = [0; 32];
         state.seeds.fill_bytes(&mut seed);
-        let at = turmoil::sim_elapsed().unwrap_or_default();
+        let at = turmoil::since_epoch().unwrap_or_default();
         Ok(NodeOptions {
             settings,
             machine: Size { memory: self.memory.load(Ordering::Relaxed), ..Size::default() },

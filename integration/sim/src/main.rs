@@ -10,6 +10,7 @@ use anyhow::Context;
 use clap::{Args, Parser, Subcommand};
 use goatq_sim::defect::Defect;
 use goatq_sim::hunt::expected_violation;
+use goatq_sim::incidents::{Opening, run_incidents};
 use goatq_sim::invariants::coordinator_loads;
 use goatq_sim::lasting::log_lines;
 use goatq_sim::operator::{run_files, run_script};
@@ -38,7 +39,7 @@ const TIME_LIMIT: Duration = Duration::from_secs(3 * CPU_LIMIT_SECONDS);
 struct Cli {
     #[command(subcommand)]
     command: Task,
-    /// Simulate operator mistakes (wiped, swapped or restored disks, changed settings) instead of machine faults.
+    /// Simulate operator mistakes (wiped, swapped or restored disks, changed settings, unlike new brokers).
     #[arg(long, global = true)]
     operator: bool,
     /// Add a second cluster that mirrors the first and is promoted.
@@ -258,11 +259,13 @@ fn replay(seed: u64, mode: Mode, options: Options) -> ExitCode {
     };
     let report = match mode {
         Mode::Faults => run(seed, options),
+        Mode::Operator if seed % 2 == 1 => described(run_incidents(seed, Opening::Operator, options)),
         Mode::Operator => goatq_sim::operator::run(seed, options),
         Mode::Mirror => run_mirror(seed, options),
         Mode::Tiered => run_tiered(seed, options),
         Mode::Queue => run_queue(seed, options),
         Mode::Backup => run_backup(seed, options),
+        Mode::Lasting if seed % 2 == 1 => described(run_incidents(seed, Opening::Fault, options)),
         Mode::Lasting => described(run_lasting(seed, options)),
         Mode::Combined => described(run_combined(seed, options)),
         Mode::Scarce => described(run_scarce(seed, options)),

@@ -121,6 +121,6 @@ impl Fault {
     }
 }
 
-fn pick<T: Copy>(choices: &[T], rng: &mut StdRng) -> T {
-    choices[rng.random_range(0..choices.len())]
+pub(crate) fn pick<T: Clone>(choices: &[T], rng: &mut StdRng) -> T {
+    choices[rng.random_range(0..choices.len())].clone()
 }

@@ -88,7 +88,7 @@ impl fmt::Display for Topology {
 }
 
 /// Picks a long round trip, half of the time the longest.
-pub(super) fn draw_round_trip(rng: &mut StdRng) -> Duration {
+pub(crate) fn draw_round_trip(rng: &mut StdRng) -> Duration {
     Duration::from_millis(if rng.random_bool(0.5) {
         MAX_ROUND_TRIP_MS
     } else {

@@ -82,5 +82,5 @@ fn copied_and_stale_files_cost_no_last_copy() {
 fn simulation_is_deterministic() {
     simulator(&["meta", "--first", "100", "--seeds", "2"]);
     simulator(&["meta", "--combined", "--first", "10", "--seeds", "1"]);
-    simulator(&["meta", "--lasting", "--first", "100", "--seeds", "1"]);
+    simulator(&["meta", "--lasting", "--first", "100", "--seeds", "2"]);
 }

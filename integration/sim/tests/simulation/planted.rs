@@ -22,7 +22,7 @@ fn first_seed(defect: &str) -> &'static str {
         "retry-storm" | "refusal-when-behind" => "4",
         "truncation-to-high-watermark" | "spreading-log-start" => "5",
         "foreign-clean-up" | "forget-queue-locks" => "6",
-        "delete-unknown-logs" => "11",
+        "delete-unknown-logs" => "18",
         "unreachable-controller" => "20",
         "stale-controller" => "13",
         "ack-before-sync" => "8",
