@@ -1,6 +1,7 @@
 //! The commands that connect to a cluster, run as processes against real nodes.
 
 mod backup;
+mod balancer;
 mod cluster;
 mod dev;
 mod diagnosis;

@@ -19,7 +19,7 @@ use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::RDKafkaErrorCode;
 use rdkafka::{ClientConfig, Offset, TopicPartitionList};
 
-const PARTITIONS: i32 = 9;
+pub(crate) const PARTITIONS: i32 = 9;
 const REPLICAS: usize = 3;
 /// Makes the balancer run often and replace the replicas of a lost broker quickly.
 const FAST_BALANCER: &[&str] = &[
@@ -30,13 +30,13 @@ const FAST_BALANCER: &[&str] = &[
 ];
 
 /// Consumes all partitions until stopped.
-struct Reader {
+pub(crate) struct Reader {
     stop: Arc<AtomicBool>,
     thread: JoinHandle<anyhow::Result<usize>>,
 }
 
 impl Reader {
-    fn start(mut config: ClientConfig) -> anyhow::Result<Self> {
+    pub(crate) fn start(mut config: ClientConfig) -> anyhow::Result<Self> {
         let consumer: BaseConsumer = config.set("group.id", "reader").set("enable.auto.commit", "false").create()?;
         let mut list = TopicPartitionList::new();
         for partition in 0..PARTITIONS {
@@ -49,7 +49,7 @@ impl Reader {
     }
 
     /// Stops the consumer and returns its record count. Fails if it saw a gap or records out of order.
-    fn finish(self) -> anyhow::Result<usize> {
+    pub(crate) fn finish(self) -> anyhow::Result<usize> {
         self.stop.store(true, Ordering::Relaxed);
         self.thread.join().ok().context("the reader panicked")?
     }
@@ -163,8 +163,13 @@ fn a_broker_joins_one_is_drained_and_one_dies_under_load() {
     let acknowledged = writer.finish().unwrap();
     let read = reader.finish().unwrap();
     assert!(read >= acknowledged.len() / 2, "the consumer fell behind: {read} of {}", acknowledged.len());
+    assert_kept(&client::config_of(&[fourth, fifth]), acknowledged);
+}
+
+/// Checks that every acknowledged record is at the place that its acknowledgment named.
+pub(crate) fn assert_kept(config: &ClientConfig, acknowledged: Vec<(u64, (i32, i64))>) {
     let mut ledger = Ledger::default();
-    let read = read_all(&client::config_of(&[fourth, fifth]), "t", PARTITIONS).unwrap();
+    let read = read_all(config, "t", PARTITIONS).expect("the topic can be read");
     let values: std::collections::BTreeSet<u64> = read.iter().map(|(_, value)| *value).collect();
     for (value, place) in acknowledged {
         // A retried batch that was already written is acknowledged without an offset.
@@ -173,5 +178,5 @@ fn a_broker_joins_one_is_drained_and_one_dies_under_load() {
         }
         assert!(values.contains(&value), "acknowledged value {value} was lost");
     }
-    ledger.read_all(read).unwrap();
+    ledger.read_all(read).expect("the log matches the acknowledgments");
 }
