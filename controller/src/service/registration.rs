@@ -20,7 +20,10 @@ impl LeaderRequest for RegisterBroker {
 
 impl Controller {
     async fn register(&self, command: RegisterBroker) -> Result<<RegisterBroker as Command>::Response, SubmitError> {
-        while self.running.monitors_sessions {
+        if !self.running.monitors_sessions {
+            return self.submit_once_formed(command).await;
+        }
+        loop {
             // The image of a new leader may lack the last ISR changes.
             self.confirm_leadership().await?;
             let image = self.image();

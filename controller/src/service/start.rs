@@ -37,6 +37,7 @@ use crate::{
         admission::is_pending_voter,
         disk::blocking,
         guard::HistoryGuard,
+        log_store::LogReader,
         missing::Limits,
         network::{Members, Network, QuorumTransport},
         salvage::set_aside_folders,
@@ -80,19 +81,16 @@ async fn open_and_run(
 ) -> Result<Controller, StartError> {
     let (Opened { log_store, snapshots, content, missing, .. }, status) =
         open(storage.clone(), node_id, config).await?;
-    let guard = Arc::new(HistoryGuard::new(log_store.reader()));
-    guard.elections.lock().limits = missing.as_ref().map(Limits::new).unwrap_or_default();
+    let guard = history_guard(log_store.reader(), missing.as_ref().map(Limits::new).unwrap_or_default());
     let forks = Forks::new(log_store.log().log_end_offset() == 0 && missing.is_none(), config.auto_join);
     let log = log_store.log().clone();
     let (published, images) = watch::channel(SharedImage::default());
-    let configured = voters.iter().filter(|(_, node)| !node.endpoints.is_empty());
-    let members = Members::new(configured.map(|(id, node)| (*id, node.endpoints.clone())).collect());
+    let members = members(voters);
     let machine = StateMachine::new(snapshots, content, published, members.clone());
     let repairs = Repairs::new(log_store.state_slots(), machine.snapshots(), status);
-    let raft_config = Arc::new(Config { enable_elect: missing.is_none(), ..raft_config(config)? });
+    let settings = Arc::new(Config { enable_elect: missing.is_none(), ..raft_config(config)? });
     let network = Network::new(transport.clone(), members.clone(), guard.clone());
-    let raft =
-        MetadataQuorum::new(u64::from(node_id), raft_config, network, log_store, machine).await.map_err(raft_error)?;
+    let raft = MetadataQuorum::new(node_id.into(), settings, network, log_store, machine).await.map_err(raft_error)?;
     let (queue, jobs) = super::queue::channel();
     let (stop, stopped) = watch::channel(false);
     let rules = rules(config, validator);
@@ -150,6 +148,17 @@ async fn open_and_run(
     let controller = Controller { running: Arc::new(running) };
     spawn_stale_resubmitter(&controller, stale_receiver);
     Ok(controller)
+}
+
+fn history_guard(log: LogReader, limits: Limits) -> Arc<HistoryGuard> {
+    let guard = Arc::new(HistoryGuard::new(log));
+    guard.elections.lock().limits = limits;
+    guard
+}
+
+fn members(voters: &BTreeMap<u64, QuorumNode>) -> Members {
+    let configured = voters.iter().filter(|(_, node)| !node.endpoints.is_empty());
+    Members::new(configured.map(|(id, node)| (*id, node.endpoints.clone())).collect())
 }
 
 fn rules(config: &ClusterConfig, validator: Arc<dyn ConfigValidator>) -> Rules {
