@@ -107,11 +107,7 @@ pub(super) fn start_fault_reports(starting: &StartupContext, node: &Node) {
 
 /// Starts the task that notices a pause of this process, on the thread that sends its beacons.
 pub(super) fn watch_pauses(starting: &StartupContext, node: &Node, registration: Registration, runtime: &Handle) {
-    let quorum = &node.config.current().quorum;
-    if quorum.is_standalone(node.id) {
-        return;
-    }
-    let session = quorum.session_timeout;
+    let session = node.config.current().quorum.session_timeout;
     let silence = node.config.silence().filter(|silence| silence.fences);
     // The last beacon or heartbeat was sent some time before the pause.
     let limit = silence.map_or(session / 2, |silence| (silence.timeout / 5 * 4).min(session / 2));

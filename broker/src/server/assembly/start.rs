@@ -53,6 +53,7 @@ use goatq_runtime::throttle::Throttles;
 use goatq_storage::io::Disk;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
+use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -267,9 +268,8 @@ async fn start_all(options: NodeOptions, mut starting: StartupContext) -> Result
     let schema_registry_address = super::schemas::serve(&mut starting, &node).await?;
     let servers = serve(&starting, &node, bound, peers, workers.clone());
     if let Some(registration) = &registration {
-        start_broker_lifecycle(&starting, &node, registration, repairer, (receivers.misplaced, receivers.losses))
-            .await?;
-        replication::watch_pauses(&starting, &node, registration.clone(), transport.runtime());
+        let reports = (receivers.misplaced, receivers.losses);
+        start_broker_lifecycle(&starting, &node, registration, repairer, reports, transport.runtime()).await?;
     }
     let sqs = super::sqs::start(&starting, &node, workers)?;
     let stop_turn = restarts::start(&starting, &node);
@@ -309,6 +309,7 @@ async fn start_broker_lifecycle(
     registration: &Registration,
     repairer: Arc<SegmentRepairer>,
     (misplaced, losses): (mpsc::UnboundedReceiver<PlacedReplica>, mpsc::UnboundedReceiver<DetectedLoss>),
+    quorum_runtime: &Handle,
 ) -> Result<(), StartError> {
     super::settings::warn_of_overridden_retention(node.id, &node.config);
     let cancel = &starting.cancel;
@@ -326,6 +327,7 @@ async fn start_broker_lifecycle(
     }
     starting.stop.run_until_cancelled(wait_unfenced(registration)).await.transpose()?;
     starting.spawn_until_cancelled(repairer.restore_lost_ends());
+    replication::watch_pauses(starting, node, registration.clone(), quorum_runtime);
     starting.spawn(send_heartbeats(registration.clone(), starting.health.clone(), cancel.clone()));
     Ok(())
 }
