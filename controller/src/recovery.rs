@@ -97,10 +97,10 @@ impl Survivor {
             let (published, images) = watch::channel(SharedImage::default());
             let mut machine = StateMachine::new(snapshots, content, published, Members::default());
             let mut reader = store.reader();
+            let end = store.get_log_state().await?.last_log_id.map_or(0, |last| last.index + 1);
             let (last, membership) = loop {
                 let (applied, membership) = machine.applied_state().await?;
-                let entries =
-                    reader.limited_get_log_entries(applied.map_or(0, |last| last.index + 1), u64::MAX).await?;
+                let entries = reader.limited_get_log_entries(applied.map_or(0, |last| last.index + 1), end).await?;
                 if entries.is_empty() {
                     break (applied, membership.membership().clone());
                 }
