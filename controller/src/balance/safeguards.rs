@@ -23,6 +23,8 @@ pub struct BrokerProfile {
     pub max_replicas: Option<usize>,
     /// Its values of the keys in [`super::defaults`].
     pub defaults: BTreeMap<String, String>,
+    /// The names of its client listeners.
+    pub listeners: Option<BTreeSet<String>>,
     /// The running brokers that it cannot reach.
     pub unreachable: BTreeSet<i32>,
 }
@@ -83,6 +85,7 @@ pub enum Cause {
     Descriptors,
     UnreachableFrom(i32),
     UnreachableByClient,
+    NoListener(String),
     StricterThan(i32, Stricter),
     NoRack,
     Away,
@@ -96,6 +99,7 @@ impl Hold {
             Cause::Descriptors => "Raise its limit on open files.",
             Cause::UnreachableFrom(_) => "Check the network between them, and the inter-broker listener's address.",
             Cause::UnreachableByClient => "Check its advertised.listeners and the firewall.",
+            Cause::NoListener(_) => "Give every broker the same listener names.",
             Cause::StricterThan(..) => "Give both brokers the same default, or set the config on the topics.",
             Cause::NoRack => "Set broker.rack on every broker.",
             Cause::Away => "Start it, end its maintenance, or drain it.",
@@ -112,6 +116,7 @@ impl fmt::Display for Hold {
             Cause::Descriptors => write!(f, "would have too few file descriptors"),
             Cause::UnreachableFrom(other) => write!(f, "cannot be reached by broker {other}"),
             Cause::UnreachableByClient => write!(f, "does not respond at its advertised address"),
+            Cause::NoListener(name) => write!(f, "lacks the listener {name}, which other brokers have"),
             Cause::StricterThan(other, Stricter { key, value, other_value }) => write!(
                 f,
                 "would delete or refuse records: its default for {key} is {value}, and broker {other} has {other_value}"
@@ -132,7 +137,7 @@ pub struct Safeguards {
     stricter: BTreeMap<(i32, i32), Vec<Stricter>>,
     /// For a broker, one that serves and cannot reach it. A fenced or drained reporter may be the one at fault.
     unreachable_from: BTreeMap<i32, i32>,
-    /// The brokers that a command cannot reach. The controller cannot tell.
+    /// The brokers that a command cannot reach, and whose defaults it therefore does not know.
     pub unreachable_by_client: BTreeSet<i32>,
 }
 
@@ -181,7 +186,7 @@ impl Safeguards {
         if need == Need::Drain {
             return Ok(());
         }
-        self.is_reachable(broker)?;
+        self.is_reachable(partition, broker)?;
         if profile.max_replicas.is_some_and(|max| hosted.replicas >= max) {
             return hold(Cause::Descriptors);
         }
@@ -195,12 +200,17 @@ impl Safeguards {
     /// Tests whether one of the partition's replicas may become its preferred leader.
     pub(super) fn may_lead(&self, partition: &PartitionLoad, broker: i32) -> Result<(), Hold> {
         self.keeps_records(partition, broker)?;
-        self.is_reachable(broker)
+        self.is_reachable(partition, broker)
     }
 
     fn keeps_records(&self, partition: &PartitionLoad, broker: i32) -> Result<(), Hold> {
-        if let Some(silent) = [broker, partition.leader].into_iter().find(|id| !self.profiles.contains_key(id)) {
-            return Err(Hold { broker: silent, cause: Cause::Unreported });
+        for id in [broker, partition.leader] {
+            if self.unreachable_by_client.contains(&id) {
+                return Err(Hold { broker: id, cause: Cause::UnreachableByClient });
+            }
+            if !self.profiles.contains_key(&id) {
+                return Err(Hold { broker: id, cause: Cause::Unreported });
+            }
         }
         let topic: &str = &partition.topic;
         for other in partition.replicas.iter().chain(&partition.in_sync) {
@@ -212,13 +222,15 @@ impl Safeguards {
         Ok(())
     }
 
-    fn is_reachable(&self, broker: i32) -> Result<(), Hold> {
-        let cause = match self.unreachable_from.get(&broker) {
-            Some(reporter) => Cause::UnreachableFrom(*reporter),
-            None if self.unreachable_by_client.contains(&broker) => Cause::UnreachableByClient,
-            None => return Ok(()),
-        };
-        Err(Hold { broker, cause })
+    /// Tests whether the other brokers and the partition's clients can connect to a broker.
+    fn is_reachable(&self, partition: &PartitionLoad, broker: i32) -> Result<(), Hold> {
+        if let Some(reporter) = self.unreachable_from.get(&broker) {
+            return Err(Hold { broker, cause: Cause::UnreachableFrom(*reporter) });
+        }
+        let listeners = |id: i32| self.profiles.get(&id)?.listeners.as_ref();
+        let lacked =
+            listeners(partition.leader).zip(listeners(broker)).and_then(|(used, own)| used.difference(own).next());
+        lacked.map_or(Ok(()), |name| Err(Hold { broker, cause: Cause::NoListener(name.clone()) }))
     }
 
     /// Finds a sign that the cluster is halfway through a change. A broker without replicas holds up no other.

@@ -24,6 +24,7 @@ pub fn of(node: &Node) -> BrokerProfile {
         next_dir_bytes: usable.get(dirs.select_for_new_replica(&dirs.log_counts())).copied(),
         max_replicas: usize::try_from(descriptors / DESCRIPTORS_PER_REPLICA).ok(),
         defaults: defaults(node),
+        listeners: Some(node.config.current().network.listeners.iter().map(|it| it.name.clone()).collect()),
         unreachable: node.controller.unreachable_brokers(),
     }
 }

@@ -181,3 +181,24 @@ fn pauses_grow_while_cancellations_repeat() {
         assert_eq!(paused, [true, true, false], "{start}");
     }
 }
+
+#[test]
+fn a_broker_needs_the_listeners_that_clients_may_use() {
+    let mut cluster = Cluster::new([None; 4]);
+    (1..=3).for_each(|id| cluster.profile(id).listeners = Some(["APPS".into(), "NODES".into()].into()));
+    assert_eq!(cluster.outcome(), (9, vec![]));
+    cluster.profile(4).listeners = Some(["NODES".into()].into());
+    assert_eq!(cluster.outcome(), (0, vec![(4, Cause::NoListener("APPS".into()))]));
+}
+
+#[test]
+fn a_command_drains_nothing_to_a_broker_whose_defaults_it_cannot_ask_for() {
+    let mut cluster = Cluster::new([None; 4]);
+    cluster.set(3, PlacementStatus::Drained);
+    let mut safeguards = cluster.safeguards();
+    safeguards.unreachable_by_client.insert(4);
+    let (plan, holds) =
+        plan_safely(&cluster.load, &LeaderRacks::default(), &safeguards, Goals::Repair, &Limits::UNBOUNDED);
+    assert!(plan.changes.is_empty());
+    assert_eq!(holds, [Hold { broker: 4, cause: Cause::UnreachableByClient }]);
+}
