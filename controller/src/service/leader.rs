@@ -11,7 +11,10 @@ use super::calls::Announce;
 use super::writer::submit_error;
 use super::{Controller, QuorumNode, QuorumStatus, SubmitError};
 use crate::{
-    decide::brokers::{ChangeBroker, UnknownBroker, registered},
+    decide::{
+        brokers::{BrokerChange, ChangeBroker, UnknownBroker, registered},
+        fencing::absent_successors,
+    },
     image::MetadataImage,
     liveness::{BrokerHeartbeat, HeartbeatOutcome, change},
     raft::admission::{Admission, Refusal, admit},
@@ -136,6 +139,12 @@ impl Controller {
             };
             let beat = BrokerHeartbeat { ready: beat.ready && (!broker.fenced || self.may_unfence(beat.id)), ..beat };
             let mut next = change(broker, self.must_stay_unfenced(&image, &beat), &beat);
+            if next == Some(BrokerChange::ControlledShutdown)
+                && !absent_successors(&image, &[beat.id], &self.absent_brokers(&image)).is_empty()
+            {
+                // The broker asks again. Those others respond or are fenced meanwhile, or it stops within its ISRs.
+                next = None;
+            }
             // At most two transitions: controlled shutdown, then fencing.
             for _ in 0..2 {
                 let Some(change_now) = next else { break };

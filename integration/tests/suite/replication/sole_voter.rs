@@ -1,6 +1,6 @@
 //! A single node has grown by two brokers, and is still the only voter.
 
-use goatq_integration::cluster::{CLUSTER_ID, Cluster, create_topic, wait_for_brokers};
+use goatq_integration::cluster::{CLUSTER_ID, Cluster, create_topic, wait_for_brokers, wait_until};
 use goatq_protocol::ErrorCode;
 
 use crate::replication::min_insync::produce_until;
@@ -19,4 +19,12 @@ fn the_only_voter_hands_over_its_partitions_when_it_stops() {
     produce_until(cluster.node(id), -1, ErrorCode::None);
     cluster.node(1).restart().unwrap();
     await_isr_size(&cluster.nodes, 3);
+
+    // It hands nothing to brokers that have just crashed.
+    cluster.nodes[1..].iter_mut().for_each(|node| node.kill().unwrap());
+    let voter = &cluster.nodes[0];
+    wait_until("the loss is noticed", || Ok(voter.get("/readyz")?.contains("is down").then_some(()))).unwrap();
+    cluster.node(1).terminate().unwrap();
+    cluster.node(1).restart().unwrap();
+    produce_until(cluster.node(1), -1, ErrorCode::None);
 }
