@@ -274,8 +274,11 @@ impl Controller {
             let call = LeaderCall { name: name.into(), body, deadline: timeout, relayed: false };
             match self.forward(call).await {
                 SendOutcome::Response(CallResponse { result: Ok(body), applied }) => {
-                    self.wait_applied(applied, heartbeat_limit.map_or(deadline, |limit| Instant::now() + limit / 2))
-                        .await;
+                    // A node that the leader refuses never gets that metadata.
+                    if self.has_joined() || ![Announce::NAME, Describe::NAME].contains(&name) {
+                        let deadline = heartbeat_limit.map_or(deadline, |limit| Instant::now() + limit / 2);
+                        self.wait_applied(applied, deadline).await;
+                    }
                     return Ok(Some(body));
                 }
                 SendOutcome::Response(CallResponse { result: Err(SubmitError::NotLeader { .. }), .. })

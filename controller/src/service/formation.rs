@@ -99,6 +99,11 @@ impl Controller {
         }
     }
 
+    /// Whether a leader has replicated to this process.
+    pub(super) fn has_joined(&self) -> bool {
+        *self.running.join_state.borrow() == JoinState::Joined
+    }
+
     /// The message for the operator, if this node's log has diverged.
     pub(super) fn divergence(&self) -> Option<String> {
         match self.running.join_state.borrow().clone() {
