@@ -124,6 +124,11 @@ impl SilenceDetector {
         self.nodes.get(&id).is_some_and(|node| !node.is_late())
     }
 
+    /// Whether a node's broker has agreed to be fenced for its silence.
+    pub(crate) fn may_fence(&self, id: i32) -> bool {
+        self.nodes.get(&id).is_some_and(|node| node.beacon.broker_epoch.is_some())
+    }
+
     /// Returns the nodes that this voter misses.
     pub(crate) fn missed(&self) -> impl Iterator<Item = i32> + '_ {
         self.nodes.iter().filter(|(_, node)| node.is_missed()).map(|(id, _)| *id)

@@ -141,7 +141,9 @@ impl Controller {
     fn with_absent_successors(&self, mut fencings: Vec<Fencing>, has_expired: bool) -> Option<Vec<Fencing>> {
         let image = self.image();
         let leaving: Vec<i32> = fencings.iter().map(|((id, _), _)| *id).collect();
-        let successors = absent_successors(&image, &leaving, &self.absent_brokers(&image));
+        let mut absent = self.absent_brokers(&image);
+        absent.retain(|id| has_expired || !self.may_be_paused(*id));
+        let successors = absent_successors(&image, &leaving, &absent);
         let silent = self.silent_nodes();
         if !has_expired && successors.iter().any(|id| !silent.contains(id)) {
             return None;
@@ -150,6 +152,15 @@ impl Controller {
             fencings.push(((broker.id, broker.epoch), "it has failed together with another broker"));
         }
         Some(fencings)
+    }
+
+    /// Whether a broker has responded to this controller, is still connected, and may stay silent for its whole session.
+    /// The failover of another broker does not wait that long.
+    fn may_be_paused(&self, id: i32) -> bool {
+        let beacons = &self.running.beacons;
+        let fences_early = beacons.config.get().is_some_and(|it| it.fences) && beacons.detector.lock().may_fence(id);
+        let is_connected = self.running.lost.lock().end(id).is_none();
+        !fences_early && is_connected && self.status().heard_ms.contains_key(&id)
     }
 
     /// Returns the unfenced brokers that have disconnected, or that this controller has not recently heard from.

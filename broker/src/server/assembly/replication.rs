@@ -107,10 +107,12 @@ pub(super) fn start_fault_reports(starting: &StartupContext, node: &Node) {
 
 /// Starts the task that notices a pause of this process, on the thread that sends its beacons.
 pub(super) fn watch_pauses(starting: &StartupContext, node: &Node, registration: Registration, runtime: &Handle) {
-    let session = node.config.current().quorum.session_timeout;
-    let silence = node.config.silence().filter(|silence| silence.fences);
-    // The last beacon or heartbeat was sent some time before the pause.
-    let limit = silence.map_or(session / 2, |silence| (silence.timeout / 5 * 4).min(session / 2));
+    let quorum = &node.config.current().quorum;
+    let session = quorum.session_timeout;
+    // The last beacon was sent some time before the pause. Without beacons, the controller can still fence this broker
+    // together with another, after two election timeouts.
+    let silence = node.config.silence().map_or(Duration::MAX, |silence| silence.timeout / 5 * 4);
+    let limit = silence.min(quorum.election_timeout).min(session / 2);
     let watch = node.applied.pauses().clone().watch(limit, session, move || refresh_metadata(registration.clone()));
     let _context = runtime.enter();
     starting.spawn_until_cancelled(watch);

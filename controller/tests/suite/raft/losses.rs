@@ -3,7 +3,13 @@
 use std::time::Duration;
 
 use goatq_controller::{
-    Controller, decide::brokers::RegisterBroker, feature::SupportedFeatures, liveness::BrokerHeartbeat,
+    Controller,
+    decide::{
+        brokers::RegisterBroker,
+        topics::{CreateTopics, NewTopic},
+    },
+    feature::SupportedFeatures,
+    liveness::BrokerHeartbeat,
 };
 use goatq_protocol::Uuid;
 use tokio::time::Instant;
@@ -125,4 +131,22 @@ async fn live_leader_survives_disconnects() {
         tokio::time::sleep(Duration::from_millis(700)).await;
     }
     assert_eq!(quorum.node(others(leader)[0]).status().term, term);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_paused_broker_keeps_its_session_and_delays_no_failover() {
+    let mut quorum = Quorum::of(5).await;
+    let leader = quorum.leader().await;
+    let [crashed, paused] = [leader % 5 + 1, (leader + 1) % 5 + 1];
+    register_and_unfence(&quorum, crashed).await;
+    register_and_unfence(&quorum, paused).await;
+    let topics = vec![NewTopic { replication_factor: 2, ..NewTopic::named("t") }];
+    let created = quorum.node(leader).submit(CreateTopics { topics, validate_only: false }).await.unwrap();
+    assert!(created.topics[0].1.is_ok());
+    quorum.network.isolated.lock().insert(paused);
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    quorum.crash(crashed).await;
+    quorum.network.disconnect(crashed);
+    assert_fenced_quickly(&quorum.node(leader), crashed).await;
+    assert!(!is_fenced(&quorum.node(leader), paused));
 }
