@@ -227,7 +227,10 @@ fn spawn_until_stopped(controller: &Controller, task: impl Future<Output = ()> +
 /// Announces this node and, with `auto_join`, adds it as a voter. Announces it again whenever it may have been removed.
 async fn maintain_membership(controller: Controller, node: QuorumNode, auto_join: bool) {
     let directory_id = node.directory_id;
-    if controller.announce(node.clone()).await && auto_join {
+    if !controller.announce(node.clone()).await {
+        return;
+    }
+    if auto_join {
         controller.clone().join_voters(directory_id).await;
     }
     loop {
