@@ -10,17 +10,18 @@ use super::cluster::Cluster;
 use super::layout::zone;
 use crate::clients::incidents::{ACKS_ALL_TIMEOUT, EXPIRING};
 
-/// A leader and the controller agree on the minimum ISR: a partition commits nothing while it has an ELR.
+/// A leader and the controller agree on the minimum ISR: a partition commits nothing while an ELR member is down.
+/// `IsrHasCommitted` checks the logs of the members that run.
 #[derive(Default)]
 pub(super) struct ElrStaysComplete {
-    /// Since when each partition has had an ELR.
+    /// Since when each partition has had such a member.
     since: BTreeMap<PartitionKey, Duration>,
 }
 
 impl ElrStaysComplete {
     pub(super) fn check(&mut self, cluster: &Cluster, history: &History) -> Result<(), String> {
         for (key, acked_at) in &history.acked_at {
-            if cluster.partition(key).elr.is_empty() {
+            if cluster.partition(key).elr.iter().all(|id| cluster.members[id].machine.node().is_some()) {
                 self.since.remove(key);
             } else if *acked_at > *self.since.entry(key.clone()).or_insert(cluster.now) + ACKS_ALL_TIMEOUT {
                 return Err(format!("partition {key:?} acknowledged a record that its ELR lacks; {cluster}"));
