@@ -94,7 +94,9 @@ impl Availability {
         if !cluster.has_quorum() {
             let mut isr = current.isr.clone();
             isr.retain(|id| !cluster.is(*id, Condition::HandedOver));
-            return isr.len() >= needed && isr.iter().all(|id| is_healthy(id) && cluster.members[id].has_served());
+            return isr.len() >= needed
+                && !isr.iter().any(|id| has_missed_change(cluster, *id, key))
+                && isr.iter().all(|id| is_healthy(id) && cluster.members[id].has_served());
         }
         if matches!(replicas[..], [only] if cluster.is(only, Condition::CutOff)) {
             return true;
@@ -102,4 +104,14 @@ impl Availability {
         replicas.retain(is_healthy);
         replicas.len() >= needed && self.has_complete_replica(cluster, key)
     }
+}
+
+/// Whether a voter failed before this broker got the partition's last change. A clean stop is no excuse.
+fn has_missed_change(cluster: &Cluster, broker: i32, key: &PartitionKey) -> bool {
+    let has_failed = |id: &i32| cluster.is(*id, Condition::Faulty) || cluster.is(*id, Condition::PoweredOff);
+    let Some((_, node)) = cluster.members[&broker].machine.node() else { return false };
+    let image = node.controller().image();
+    let known = image.topics.by_name(&key.0).and_then(|topic| topic.partition(key.1));
+    cluster.layout.topology.voters.iter().any(has_failed)
+        && known.is_none_or(|known| known.partition_epoch < cluster.partition(key).partition_epoch)
 }
