@@ -210,6 +210,10 @@ fn late_isr_expansion(run: &mut Run, [controller, leader, follower]: Nodes) -> R
 fn repeated_announcement(run: &mut Run, [_, voter, _]: Nodes) -> Result<(), String> {
     for delay_ms in [160, 200, 120, 240] {
         run.kill(voter);
+        // Until then, the controller turns the announcements of a new disk away.
+        run.reach("the broker is fenced", |run| {
+            running_nodes(&run.machines).iter().all(|view| !view.node.controller().image().brokers.may_lead(voter))
+        })?;
         run.machine(voter).state.lock().disk = SimDisk::new(run.rng.random());
         run.start_one(voter);
         run.pause(delay_ms)?;
