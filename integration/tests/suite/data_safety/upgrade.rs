@@ -82,7 +82,7 @@ fn data_of_a26beba_opens_whole_and_keeps_its_level_until_it_is_raised() {
     while_stopped(&mut node, || {});
     assert_eq!((metric(&node, FORMAT_LEVEL), node.data().join(".goatq-format").exists()), (1, false));
 
-    upgrade(&node, &[], true, "from 1 to 4");
+    upgrade(&node, &[], true, "from 1 to 5");
     while_stopped(&mut node, || {});
     assert_eq!(metric(&node, FORMAT_LEVEL), 5);
     upgrade(&node, &["--level", "1"], false, "cannot be lowered");
