@@ -8,7 +8,7 @@ use goatq_controller::balance::safeguards::BrokerProfile;
 use goatq_storage::health::Reserve;
 use goatq_storage::log_dir::LogDir;
 
-use crate::Node;
+use crate::node::Node;
 
 /// The share of the limit on open files that docs/reference/limits.md asks for.
 const DESCRIPTORS_PER_REPLICA: u64 = 2;

@@ -13,6 +13,7 @@ const LOGGERS: &[(&str, &str)] = &[
     ("goatq_cluster::dialer", "goatq_broker::cluster::dialer"),
     ("goatq_cluster::lifecycle", "goatq_broker::cluster::lifecycle"),
     ("goatq_cluster::metadata", "goatq_broker::cluster::metadata"),
+    ("goatq_cluster::pauses", "goatq_broker::cluster::pauses"),
     ("goatq_cluster::probes", "goatq_broker::cluster::probes"),
     ("goatq_cluster::quorum", "goatq_broker::cluster::quorum"),
     ("goatq_cluster::restarts", "goatq_broker::cluster::restarts"),
