@@ -1,14 +1,15 @@
 //! A second process starts with a broker's `node.id`.
 
+use std::borrow::Borrow;
 use std::process::Command;
 
 use goatq_integration::cluster::{CLUSTER_ID, Cluster, metadata, wait_for_brokers, wait_until};
 use goatq_integration::node::Node;
 
-fn await_refusal(newcomer: &mut Node, running: &Node) {
-    wait_until("the refusal", || Ok(newcomer.log().contains("uses the same node.id").then_some(()))).unwrap();
-    assert!(newcomer.log().contains(&running.address().to_string()), "{}", newcomer.log());
-    newcomer.kill().unwrap();
+/// Returns the log of a refused node. It may exit before its start returns, and the error then has that log.
+pub(super) fn await_refusal(started: anyhow::Result<impl Borrow<Node>>) -> String {
+    let log = || started.as_ref().map_or_else(ToString::to_string, |node| node.borrow().log());
+    wait_until("the refusal", || Ok(Some(log()).filter(|log| log.contains("uses the same node.id")))).unwrap()
 }
 
 fn await_listed(voter: &Node, broker: &Node) {
@@ -22,12 +23,12 @@ fn a_broker_keeps_its_id_until_it_has_stopped() {
     let voter = &cluster.nodes[0];
     let mut broker = cluster.start_broker(2, CLUSTER_ID).unwrap();
     wait_for_brokers(&broker, 2).unwrap();
-    let mut newcomer = cluster.start_broker(2, CLUSTER_ID).unwrap();
-    await_refusal(&mut newcomer, &broker);
+    let log = await_refusal(cluster.start_broker(2, CLUSTER_ID));
+    assert!(log.contains(&broker.address().to_string()), "{log}");
     await_listed(voter, &broker);
 
     broker.kill().unwrap();
-    newcomer.restart().unwrap();
+    let mut newcomer = cluster.start_broker(2, CLUSTER_ID).unwrap();
     await_listed(voter, &newcomer);
 
     // A copy of the disk has the same directory id.
@@ -36,7 +37,7 @@ fn a_broker_keeps_its_id_until_it_has_stopped() {
     assert!(Command::new("cp").arg("-a").args([newcomer.data(), broker.data()]).status().unwrap().success());
     newcomer.restart().unwrap();
     await_listed(voter, &newcomer);
-    broker.restart().unwrap();
-    await_refusal(&mut broker, &newcomer);
+    let log = await_refusal(broker.restart().map(|()| &broker));
+    assert!(log.contains(&newcomer.address().to_string()), "{log}");
     await_listed(voter, &newcomer);
 }

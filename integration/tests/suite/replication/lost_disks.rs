@@ -8,6 +8,7 @@ use goatq_integration::ledger::Ledger;
 use goatq_integration::node::{Node, binary};
 use goatq_integration::workload::{Writer, read_all};
 
+use crate::replication::identity::await_refusal;
 use crate::replication::support::{PARTITIONS, TOPIC, assert_replicas_equal, await_isr_size, cluster};
 
 /// Makes every listener of a test node a controller listener.
@@ -93,8 +94,7 @@ fn recover_brings_back_everything_the_survivor_held() {
 fn a_second_node_with_a_running_voters_id_is_refused() {
     let cluster = cluster(&[]);
     all_vote_with_their_disks(&cluster);
-    let duplicate = cluster.start_controller(3, &[]).unwrap();
-    wait_until("it is refused", || Ok(duplicate.log().contains("uses the same node.id").then_some(()))).unwrap();
+    await_refusal(cluster.start_controller(3, &[]));
     all_vote_with_their_disks(&cluster);
     wait_for_brokers(&cluster.nodes[0], 3).unwrap();
 }
