@@ -9,7 +9,8 @@ export function Toast() {
   const [message, setMessage] = useState<{ text: string }>();
   show = setMessage;
   useEffect(() => {
-    const timer = setTimeout(() => setMessage(undefined), 5000);
+    // The cleanup runs only after the next paint, so this timer can outlive its message.
+    const timer = setTimeout(() => setMessage((shown) => (shown === message ? undefined : shown)), 5000);
     return () => clearTimeout(timer);
   }, [message]);
   return <div role="status">{message && <p class="toast">{message.text}</p>}</div>;
