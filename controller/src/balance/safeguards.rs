@@ -25,6 +25,7 @@ pub struct BrokerProfile {
     pub defaults: BTreeMap<String, String>,
     /// The names of its client listeners.
     pub listeners: Option<BTreeSet<String>>,
+    pub has_object_store: Option<bool>,
     /// The running brokers that it cannot reach.
     pub unreachable: BTreeSet<i32>,
 }
@@ -87,6 +88,7 @@ pub enum Cause {
     UnreachableByClient,
     NoListener(String),
     StricterThan(i32, Stricter),
+    NoObjectStore,
     NoRack,
     Away,
 }
@@ -101,6 +103,7 @@ impl Hold {
             Cause::UnreachableByClient => "Check its advertised.listeners and the firewall.",
             Cause::NoListener(_) => "Give every broker the same listener names.",
             Cause::StricterThan(..) => "Give both brokers the same default, or set the config on the topics.",
+            Cause::NoObjectStore => "Give every broker the same remote.log.storage.url.",
             Cause::NoRack => "Set broker.rack on every broker.",
             Cause::Away => "Start it, end its maintenance, or drain it.",
         }
@@ -121,6 +124,7 @@ impl fmt::Display for Hold {
                 f,
                 "would delete or refuse records: its default for {key} is {value}, and broker {other} has {other_value}"
             ),
+            Cause::NoObjectStore => write!(f, "has no object store, but other brokers have one"),
             Cause::NoRack => write!(f, "has no broker.rack, but other brokers have one"),
             Cause::Away => write!(f, "is down or in maintenance"),
         }
@@ -189,6 +193,10 @@ impl Safeguards {
         self.is_reachable(partition, broker)?;
         if profile.max_replicas.is_some_and(|max| hosted.replicas >= max) {
             return hold(Cause::Descriptors);
+        }
+        let leader_has_store = self.profiles.get(&partition.leader).and_then(|leader| leader.has_object_store);
+        if leader_has_store == Some(true) && profile.has_object_store == Some(false) {
+            return hold(Cause::NoObjectStore);
         }
         let lacks_rack = |id: &i32| load.brokers.get(id).is_some_and(|broker| broker.rack.is_none());
         if lacks_rack(&broker) && !partition.replicas.iter().any(lacks_rack) {

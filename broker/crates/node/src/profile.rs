@@ -25,6 +25,7 @@ pub fn of(node: &Node) -> BrokerProfile {
         max_replicas: usize::try_from(descriptors / DESCRIPTORS_PER_REPLICA).ok(),
         defaults: defaults(node),
         listeners: Some(node.config.current().network.listeners.iter().map(|it| it.name.clone()).collect()),
+        has_object_store: Some(node.tiering.store.is_configured()),
         unreachable: node.controller.unreachable_brokers(),
     }
 }

@@ -192,6 +192,15 @@ fn a_broker_needs_the_listeners_that_clients_may_use() {
 }
 
 #[test]
+fn a_broker_needs_the_object_store_that_the_others_have() {
+    let mut cluster = Cluster::new([None; 4]);
+    cluster.profile(4).has_object_store = Some(false);
+    assert_eq!(cluster.outcome(), (9, vec![]));
+    (1..=3).for_each(|id| cluster.profile(id).has_object_store = Some(true));
+    assert_eq!(cluster.outcome(), (0, vec![(4, Cause::NoObjectStore)]));
+}
+
+#[test]
 fn a_command_drains_nothing_to_a_broker_whose_defaults_it_cannot_ask_for() {
     let mut cluster = Cluster::new([None; 4]);
     cluster.set(3, PlacementStatus::Drained);
