@@ -23,14 +23,19 @@ pub enum Admission {
     Update,
 }
 
+fn describe_directory(given: Uuid, expected: Uuid) -> String {
+    if given == expected { "a copy of that directory".to_owned() } else { format!("log directory {given}") }
+}
+
 /// Why a node was not admitted.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum Refusal {
     /// Another process runs with the same id, or a voter has a different disk.
     #[error(
-        "node {node} has log directory {expected}, but this node uses the same node.id with log directory {given}. Give \
-         it a node.id of its own and new log directories. To replace the other node, stop it first; a voter's \
-         replacement needs the controller role"
+        "node {node} has log directory {expected}, but this node uses the same node.id with {}. Give it a node.id of its \
+         own and new log directories. To replace the other node, stop it first; a voter's replacement needs the \
+         controller role",
+        describe_directory(*.given, *.expected)
     )]
     SwappedDisk {
         /// The node.

@@ -38,6 +38,7 @@ fn a_broker_keeps_its_id_until_it_has_stopped() {
     newcomer.restart().unwrap();
     await_listed(voter, &newcomer);
     let log = await_refusal(broker.restart().map(|()| &broker));
+    assert!(log.contains("a copy of that directory"), "{log}");
     assert!(log.contains(&newcomer.address().to_string()), "{log}");
     await_listed(voter, &newcomer);
 }
