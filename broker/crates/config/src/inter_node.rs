@@ -95,7 +95,7 @@ impl LiveConfig {
     }
 
     /// Returns whether this node only polls the controllers, and accepts no connections from them.
-    pub fn polls_controllers(&self) -> bool {
+    pub fn only_polls_controllers(&self) -> bool {
         let config = self.current();
         let mut used = config.quorum.listener_names.iter().take(1).chain([&config.network.inter_broker_listener]);
         !config.quorum.is_controller

@@ -275,7 +275,7 @@ pub(super) fn serve_peers(
         Arc::new(PeerService::new(transport, controller.clone(), access.clone(), listeners, clients))
     };
     let network = starting.metrics.network.clone();
-    if !config.quorum.is_controller && !starting.config.polls_controllers() {
+    if !config.quorum.is_controller && !starting.config.only_polls_controllers() {
         let listeners = BTreeSet::from([config.network.inter_broker_listener.clone()]);
         let service = service(listeners, client_service.subscribe());
         let clients = std::mem::take(&mut bound.clients);
