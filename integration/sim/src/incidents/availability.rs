@@ -21,6 +21,8 @@ use crate::clients::incidents::written_partitions;
 const DEADLINE: Duration = Duration::from_secs(20);
 /// The same behind a firewall, where a leader may have to wait for `replica.lag.time.max.ms`.
 const LINK_DEADLINE: Duration = Duration::from_secs(50);
+/// A quorum that returns gives each broker one session to reconnect, as in Kafka. Only then can it replace one.
+const SESSION: Duration = Duration::from_secs(9);
 
 #[derive(Debug, Default)]
 pub(super) struct Availability {
@@ -28,6 +30,8 @@ pub(super) struct Availability {
     last_led: BTreeMap<PartitionKey, Arc<PartitionImage>>,
     /// When each duty was last done, or began.
     duties: BTreeMap<Duty, Duration>,
+    /// The end of that session after the last loss of the quorum.
+    sessions_end: Duration,
 }
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -60,6 +64,7 @@ impl Availability {
                 *last_led = current.clone();
             }
         }
+        let can_fence_from = self.can_fence_from(cluster);
         let nodes = cluster.members.keys().filter(|id| cluster.has_quorum() && cluster.is(**id, Condition::Healthy));
         let nodes = nodes.map(|id| (Duty::Serve(*id), cluster.serves(*id).then_some(cluster.now)));
         let keys = self.last_led.keys().filter(|key| self.must_take_writes(cluster, key));
@@ -68,7 +73,7 @@ impl Availability {
         let mut duties = BTreeMap::new();
         for (duty, done) in nodes.chain(writes) {
             let since = self.duties.get(&duty).copied().unwrap_or(cluster.now).max(done.unwrap_or_default());
-            if cluster.now > since + deadline {
+            if cluster.now > since.max(can_fence_from) + deadline {
                 return Err(match duty {
                     Duty::Serve(id) => format!("healthy node {id} has not served for {deadline:?}; {cluster}"),
                     Duty::TakeWrites(key) => format!("partition {key:?} took no write for {deadline:?}; {cluster}"),
@@ -78,6 +83,16 @@ impl Availability {
         }
         self.duties = duties;
         Ok(())
+    }
+
+    /// Returns when the quorum can replace the nodes that have not returned with it, or zero if nothing waits for that.
+    fn can_fence_from(&mut self, cluster: &Cluster) -> Duration {
+        if !cluster.has_quorum() {
+            self.sessions_end = cluster.now + SESSION;
+            return Duration::ZERO;
+        }
+        let are_all_healthy = cluster.members.keys().all(|id| cluster.is(*id, Condition::Healthy));
+        if are_all_healthy { Duration::ZERO } else { self.sessions_end }
     }
 
     pub(super) fn has_complete_replica(&self, cluster: &Cluster, key: &PartitionKey) -> bool {
