@@ -83,6 +83,12 @@ impl FileCache {
     /// Registers a newly opened file and evicts others if the limit is exceeded.
     fn admit(&self, slot: &Arc<FileSlot>) {
         let mut clock = self.clock.lock();
+        if clock.len() == clock.capacity() {
+            // Under a high limit, eviction would never reach the slots of deleted files.
+            clock.retain(|slot| slot.strong_count() > 0);
+            let live = clock.len();
+            clock.reserve(live);
+        }
         clock.push_back(Arc::downgrade(slot));
         // CLOCK eviction needs at most two passes: the first clears the reference bits.
         for _ in 0..2 * clock.len() {
@@ -271,6 +277,17 @@ impl FileSlot {
 mod tests {
     use super::*;
     use crate::io::sim::SimDisk;
+
+    #[test]
+    fn dropped_slots_do_not_accumulate() {
+        let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
+        disk.create_dir_all(Path::new("/d")).unwrap();
+        let cache = FileCache::new(disk, 100_000);
+        for _ in 0..100 {
+            cache.slot(PathBuf::from("/d/file")).get_or_create().unwrap();
+        }
+        assert!(cache.clock.lock().len() < 10);
+    }
 
     #[test]
     fn evicted_file_still_in_use_is_not_reopened() {
