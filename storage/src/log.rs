@@ -360,11 +360,20 @@ impl Log {
         self.state.lock().producers.last_batch_offset(producer_id)
     }
 
-    /// Expires producers that have been idle for `producer.id.expiration.ms`, and returns their number.
+    /// Expires producers that have been idle for `producer.id.expiration.ms`, and returns their number. Blocks.
     pub fn expire_producers(&self, now_ms: i64) -> usize {
+        let state = self.state.lock();
+        if state.producers.len() == 0 {
+            return 0;
+        }
+        let active = state.writer.segment.clone();
+        drop(state);
+        // After a restart this asks the file, so the lock must be free. An unknown time only delays expiry.
+        let modified_ms = active.modified_ms().ok().flatten().unwrap_or(now_ms);
         let mut state = self.state.lock();
+        let last_append_ms = modified_ms.max(state.writer.segment.touched_ms());
         let expiration_ms = state.config.producer_id_expiration_ms;
-        state.producers.expire(now_ms, expiration_ms)
+        state.producers.expire(now_ms, last_append_ms, expiration_ms)
     }
 
     /// Returns the total size of all segments in bytes, once the staged data is written.

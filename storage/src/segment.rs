@@ -165,6 +165,11 @@ impl Segment {
         self.modified_ms.fetch_max(time_ms, Ordering::Relaxed);
     }
 
+    /// Returns the latest time given to [`Self::touch`], or -1.
+    pub(crate) fn touched_ms(&self) -> i64 {
+        self.modified_ms.load(Ordering::Relaxed)
+    }
+
     /// Removes the zeros and the space allocated after the batches from its file. Returns whether there were any.
     pub(crate) fn trim(&self, file: &dyn DiskFile) -> io::Result<bool> {
         let has_padding = file.len()?.max(self.allocated_end.swap(0, Ordering::Relaxed)) > self.size();

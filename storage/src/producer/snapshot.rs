@@ -152,6 +152,7 @@ impl Cursor<'_> {
             txn_first_offset: (txn_first_offset >= 0).then_some(txn_first_offset),
             batches: has_batch.then_some(last).into_iter().collect(),
             active_secs: 0,
+            idle_since_ms: None,
         };
         Ok((id, producer))
     }
@@ -225,7 +226,15 @@ mod tests {
         (batches(), any::<i16>(), any::<i32>(), any::<i64>(), proptest::option::of(0..1_i64 << 40)).prop_map(
             |(batches, epoch, coordinator_epoch, time, txn_first_offset)| {
                 let last_timestamp = batches.last().map_or(time, |batch| batch.timestamp);
-                Producer { epoch, coordinator_epoch, last_timestamp, txn_first_offset, batches, active_secs: 0 }
+                Producer {
+                    epoch,
+                    coordinator_epoch,
+                    last_timestamp,
+                    txn_first_offset,
+                    batches,
+                    active_secs: 0,
+                    idle_since_ms: None,
+                }
             },
         )
     }

@@ -77,6 +77,8 @@ pub(crate) struct Producer {
     pub(crate) batches: RecentBatches,
     /// When this node last wrote or loaded the entry, on the clock of its account.
     pub(crate) active_secs: u64,
+    /// The wall time from which the entry expires. The first expiry check after a write or a load sets it.
+    pub(crate) idle_since_ms: Option<i64>,
 }
 
 impl Producer {
@@ -88,6 +90,7 @@ impl Producer {
             txn_first_offset: None,
             batches: RecentBatches::EMPTY,
             active_secs: 0,
+            idle_since_ms: None,
         }
     }
 
@@ -179,8 +182,8 @@ pub(crate) struct ProducerState {
     /// Completed transactions whose marker may still be above the high watermark: first offset and marker offset.
     /// Both ascend, because a transaction that lies within another is left out.
     unreplicated: VecDeque<(i64, i64)>,
-    /// If positive, no producer's last timestamp is lower.
-    min_timestamp: i64,
+    /// No producer's `idle_since_ms` is lower.
+    min_idle_since_ms: Option<i64>,
     account: Option<Arc<dyn ProducerAccount>>,
     /// The first offset that a replay could not read. The state may then be wrong.
     pub(crate) missed_from: Option<i64>,
@@ -310,7 +313,7 @@ impl ProducerState {
             producers: self.producers.clone(),
             open: self.open.clone(),
             unreplicated: self.unreplicated.clone(),
-            min_timestamp: self.min_timestamp,
+            min_idle_since_ms: self.min_idle_since_ms,
             account: None,
             missed_from: self.missed_from,
         }

@@ -63,9 +63,7 @@ pub(in crate::log) fn rebuild_producers(
     if files::remove_snapshots(loader.disk(), dir, &mut state.snapshots, |offset| offset > end)? {
         loader.disk().sync_dir(dir)?;
     }
-    let (from, mut producers) = load_snapshot(loader.disk(), dir, state, first, checkpointed, permit)?;
-    // Expire before the replay: producers of later batches may have old timestamps and still be about to retry.
-    producers.expire(loader.now_ms, loader.options.config.producer_id_expiration_ms);
+    let (from, producers) = load_snapshot(loader.disk(), dir, state, first, checkpointed, permit)?;
     if from > checkpointed {
         // Only the snapshot has the producers whose records were deleted, and only the batches have the transactions.
         replay(loader.resources, state, first, checkpointed, permit)?;

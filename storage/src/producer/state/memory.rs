@@ -42,8 +42,9 @@ impl ProducerState {
 
     pub(super) fn store(&mut self, id: i64, mut producer: Box<Producer>) {
         producer.active_secs = self.now_secs();
+        producer.idle_since_ms = None;
+        self.min_idle_since_ms = None;
         let entry = producer.entry(id);
-        self.min_timestamp = self.min_timestamp.min(entry.timestamp);
         let event = match self.producers.insert(id, producer).map(|old| old.entry(id)) {
             Some(old) if old.active_secs == entry.active_secs && old.has_several_batches => return,
             Some(_) => EntryEvent::Written,
@@ -85,9 +86,13 @@ impl ProducerState {
 
     /// Offers each producer without an open transaction to `select`. Removes the selected ones and returns their number.
     pub(crate) fn evict(&mut self, mut select: impl FnMut(ProducerEntry) -> bool) -> usize {
+        self.remove_if(|id, producer| select(producer.entry(id)))
+    }
+
+    fn remove_if(&mut self, mut select: impl FnMut(i64, &Producer) -> bool) -> usize {
         let before = self.len();
         self.producers.retain(|id, producer| {
-            let is_evicted = producer.txn_first_offset.is_none() && select(producer.entry(*id));
+            let is_evicted = producer.txn_first_offset.is_none() && select(*id, producer);
             if is_evicted && let Some(account) = &self.account {
                 account.record(producer.entry(*id), EntryEvent::Removed);
             }
@@ -96,19 +101,24 @@ impl ProducerState {
         before - self.len()
     }
 
-    /// Expires producers that have no open transaction and whose last record is older than `expiration_ms`. Returns
-    /// their number.
-    pub(crate) fn expire(&mut self, now_ms: i64, expiration_ms: i64) -> usize {
-        let is_expired = |timestamp: i64| now_ms.saturating_sub(timestamp) >= expiration_ms;
-        if self.min_timestamp > 0 && !is_expired(self.min_timestamp) {
+    /// Expires producers that have no open transaction and have not written for `expiration_ms`. Returns their number.
+    ///
+    /// A batch with old timestamps may just have been sent, and its retry must not be stored twice. So an entry that
+    /// was written or loaded since the previous check counts from the log's last append at the earliest.
+    pub(crate) fn expire(&mut self, now_ms: i64, last_append_ms: i64, expiration_ms: i64) -> usize {
+        let is_expired = |since_ms: i64| now_ms.saturating_sub(since_ms) >= expiration_ms;
+        if self.min_idle_since_ms.is_some_and(|since_ms| !is_expired(since_ms)) {
             return 0;
         }
-        // Without a timestamp, idle time counts from this check. Expiring now would let a retry be appended twice.
-        for producer in self.producers.values_mut().filter(|producer| producer.last_timestamp < 0) {
-            producer.last_timestamp = now_ms;
+        for producer in self.producers.values_mut().filter(|producer| producer.idle_since_ms.is_none()) {
+            // The search for hanging transactions needs a timestamp.
+            if producer.last_timestamp < 0 {
+                producer.last_timestamp = last_append_ms;
+            }
+            producer.idle_since_ms = Some(producer.last_timestamp.max(last_append_ms));
         }
-        let expired = self.evict(|entry| is_expired(entry.timestamp));
-        self.min_timestamp = self.iter().map(|(_, producer)| producer.last_timestamp).min().unwrap_or(i64::MAX);
+        let expired = self.remove_if(|_, producer| producer.idle_since_ms.is_some_and(is_expired));
+        self.min_idle_since_ms = self.iter().filter_map(|(_, producer)| producer.idle_since_ms).min();
         expired
     }
 }

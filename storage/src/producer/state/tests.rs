@@ -113,9 +113,10 @@ fn idle_producers_expire_unless_a_transaction_is_open() {
     let mut state = ProducerState::default();
     append(&mut state, batch(1, 0, 0, 0)).unwrap();
     append(&mut state, transactional(2, 2)).unwrap();
-    // Without a timestamp, idle time counts from the first check.
-    append(&mut state, BatchHeader { max_timestamp: -1, ..batch(3, 0, 0, 4) }).unwrap();
-    assert_eq!([1_499, 1_500, 1_998, 1_999].map(|now_ms| state.expire(now_ms, 500)), [0, 1, 0, 1]);
+    append(&mut state, batch(3, 0, 0, 4)).unwrap();
+    assert_eq!(state.expire(5_100, 5_000, 500), 0);
+    append(&mut state, batch(3, 0, 2, 6)).unwrap();
+    assert_eq!([5_499, 5_500, 5_699, 5_700].map(|now_ms| state.expire(now_ms, 5_200, 500)), [0, 1, 0, 1]);
     assert_eq!(state.iter().map(|(id, _)| id).collect::<Vec<_>>(), [2]);
 }
 

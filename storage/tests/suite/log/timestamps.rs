@@ -1,4 +1,4 @@
-//! Absent and negative timestamps, and stored batches whose header omits the maximum timestamp.
+//! Periods, absent and negative timestamps, and stored batches whose header omits the maximum timestamp.
 
 use goatq_protocol::record::{Batch, BatchBuilder, BatchOptions, Compression, Limits, NewRecord};
 use goatq_storage::{
@@ -129,9 +129,9 @@ fn compacted() -> LogConfig {
 }
 
 #[test]
-fn the_compaction_lags_apply_without_a_maximum_timestamp() {
+fn the_compaction_lags_apply_with_and_without_a_maximum_timestamp() {
     let lags = LogConfig { min_compaction_lag_ms: HOUR, max_compaction_lag_ms: 2 * HOUR, ..compacted() };
-    for batch in [understated(&[NOW]), dated(&[-1]), dated(&[-5])] {
+    for batch in [dated(&[NOW]), understated(&[NOW]), dated(&[-1]), dated(&[-5])] {
         let bench = log_of(LogConfig { min_cleanable_dirty_ratio: 1.0, ..lags.clone() }, vec![batch; 30], None);
         let due = |now_ms| bench.log.cleanable(now_ms, 30).map(|cleanable| cleanable.due);
         assert_eq!([NOW + HOUR - 1, NOW + HOUR, NOW + 2 * HOUR + 1].map(due), [None, Some(false), Some(true)]);
@@ -148,12 +148,36 @@ fn compaction_keeps_negative_timestamps_beside_a_delete_horizon() {
 }
 
 #[test]
-fn a_producer_without_timestamps_expires_only_after_being_idle() {
+fn a_producer_expires_from_its_last_write_however_old_its_records_are() {
     let options = BatchOptions { producer_id: 7, producer_epoch: 0, base_sequence: 0, ..BatchOptions::default() };
-    let sent = batch(options, -1, &[(None, Some("once"))]);
-    for bench in layouts(std::slice::from_ref(&sent)) {
-        assert_eq!(bench.log.expire_producers(NOW), 0);
-        assert!(bench.append(sent.clone()).unwrap().duplicate);
-        assert_eq!(bench.log.expire_producers(NOW + bench.config.producer_id_expiration_ms), 1);
+    for timestamp in [-1, NOW - 1_000 * HOUR, NOW] {
+        let sent = batch(options, timestamp, &[(None, Some("once"))]);
+        for bench in layouts(std::slice::from_ref(&sent)) {
+            let end_ms = NOW + bench.config.producer_id_expiration_ms;
+            assert_eq!([NOW, end_ms - 1].map(|now_ms| bench.log.expire_producers(now_ms)), [0, 0]);
+            assert!(bench.append(sent.clone()).unwrap().duplicate);
+            assert_eq!(bench.log.expire_producers(end_ms), 1);
+        }
+    }
+}
+
+#[test]
+fn retention_counts_from_the_newest_record_and_the_delete_delay_from_the_deletion() {
+    for bench in layouts(&[dated(&[NOW - 10]), dated(&[NOW - 2 * HOUR])]) {
+        let due_ms = NOW - 9 + HOUR;
+        assert_eq!([due_ms - 1, due_ms].map(|now_ms| retain(&bench.log, now_ms)), [0, 2]);
+        let removal_ms = due_ms + bench.config.file_delete_delay_ms;
+        assert_eq!([removal_ms - 1, removal_ms].map(|now_ms| bench.log.purge(now_ms).unwrap() > 0), [false, true]);
+    }
+}
+
+#[test]
+fn local_retention_and_the_copy_lag_count_from_the_newest_record() {
+    for bench in layouts(&[dated(&[NOW - 10]), dated(&[NOW - 2 * HOUR])]) {
+        bench.log.seal_at(2, NOW).unwrap();
+        bench.checkpoint();
+        let times = [NOW + 90, NOW + 91];
+        assert_eq!(times.map(|now_ms| bench.log.expired_end(100, -1, now_ms, 2).unwrap()), [0, 2]);
+        assert_eq!(times.map(|now_ms| bench.log.lagged_end(100, -1, now_ms).unwrap()), [0, 2]);
     }
 }
