@@ -47,6 +47,7 @@ pub(super) struct Mailbox {
     directory_id: Uuid,
     traffic: Traffic,
     last_poll: Mutex<Instant>,
+    previous_poll: Mutex<Instant>,
     sender: mpsc::Sender<Outgoing>,
     delivery: tokio::sync::Mutex<Delivery>,
     /// The broker's endpoints, once a request has named them.
@@ -56,6 +57,13 @@ pub(super) struct Mailbox {
 struct Delivery {
     queue: mpsc::Receiver<Outgoing>,
     in_flight: Option<oneshot::Sender<Result<Bytes, RequestError>>>,
+}
+
+/// A polling connection that has ended.
+pub(super) struct Closed {
+    pub(super) node: QuorumNode,
+    /// Whether the broker may have closed it because this controller did not respond, as during a pause.
+    pub(super) may_have_timed_out: bool,
 }
 
 impl Mailboxes {
@@ -68,6 +76,7 @@ impl Mailboxes {
                 directory_id: poll.directory_id,
                 traffic: Traffic::of(poll),
                 last_poll: Instant::now().into(),
+                previous_poll: Instant::now().into(),
                 sender,
                 delivery,
                 node: Mutex::default(),
@@ -76,9 +85,13 @@ impl Mailboxes {
         Arc::clone(self.0.lock().entry((node, connection)).or_insert_with(create))
     }
 
-    /// Fails a closed connection's requests. Returns the broker's endpoints if the connection was in use.
-    pub(super) fn close(&self, node: u64, connection: u64) -> Option<QuorumNode> {
-        self.0.lock().remove(&(node, connection))?.node.lock().take()
+    /// Fails a closed connection's requests. Returns `None` if the connection was not in use.
+    pub(super) fn close(&self, node: u64, connection: u64) -> Option<Closed> {
+        let mailbox = self.0.lock().remove(&(node, connection))?;
+        let node = mailbox.node.lock().take()?;
+        // The last Poll may have waited in the socket, but the broker sent it after the previous one had arrived.
+        let may_have_timed_out = mailbox.previous_poll.lock().elapsed() >= STALE_AFTER;
+        Some(Closed { node, may_have_timed_out })
     }
 
     /// Returns the queue of the node's oldest live connection, so that a copy of its disk cannot take its place. If
@@ -103,7 +116,7 @@ impl Mailboxes {
 impl Mailbox {
     /// Completes the request in flight with the response in `poll`, and waits up to [`MAX_WAIT`] for the next one.
     pub(super) async fn exchange(&self, poll: PollRequest) -> Option<(Key, Bytes)> {
-        *self.last_poll.lock() = Instant::now();
+        *self.previous_poll.lock() = std::mem::replace(&mut *self.last_poll.lock(), Instant::now());
         let mut delivery = self.delivery.lock().await;
         if let Some(reply) = delivery.in_flight.take() {
             let error = poll.error.map(|reason| RequestError { reason: reason.to_string(), sent: true });
@@ -148,6 +161,19 @@ mod tests {
         let _response = send(&mailboxes, 7).unwrap();
         assert!(second.exchange(poll("")).await.is_none());
         assert!(first.exchange(poll("")).await.is_some());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_poll_that_is_read_after_a_pause_may_have_timed_out() {
+        for (pause, expected) in [(Duration::ZERO, false), (STALE_AFTER, true)] {
+            let mailboxes = Mailboxes::default();
+            let mailbox = mailboxes.open(4, 1, &poll(""));
+            let _response = send(&mailboxes, 7).unwrap();
+            mailbox.exchange(poll("")).await;
+            tokio::time::advance(pause).await;
+            mailbox.exchange(poll("")).await;
+            assert_eq!(mailboxes.close(4, 1).unwrap().may_have_timed_out, expected);
+        }
     }
 
     #[tokio::test(start_paused = true)]

@@ -256,8 +256,11 @@ struct MailboxGuard {
 
 impl Drop for MailboxGuard {
     fn drop(&mut self) {
-        let Some(node) = self.shared.mailboxes.close(self.node, self.connection) else { return };
-        if self.is_plaintext && node.endpoints.iter().all(|endpoint| endpoint.security == SecurityProtocol::Plaintext) {
+        let Some(closed) = self.shared.mailboxes.close(self.node, self.connection) else { return };
+        let node = closed.node;
+        let is_plaintext =
+            self.is_plaintext && node.endpoints.iter().all(|it| it.security == SecurityProtocol::Plaintext);
+        if is_plaintext && !closed.may_have_timed_out {
             self.shared.lost(self.node, &node, Loss::Ended);
         } else {
             self.shared.runtime.spawn(self.shared.clone().probe(self.node, node));
