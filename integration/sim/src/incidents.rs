@@ -176,7 +176,7 @@ impl Run {
             self.clients.learn_addresses(&self.cluster.image);
             self.note(&self.cluster.to_string());
         }
-        self.cluster.members.values().for_each(cluster::Member::resize_disk);
+        self.cluster.members.values().for_each(|member| member.resize_disk(&self.cluster.image));
         self.invariants.iter_mut().try_for_each(|invariant| invariant.check(&nodes))?;
         checks::check_members(&self.cluster)?;
         let history = self.clients.shared.history.borrow();

@@ -76,9 +76,13 @@ impl Member {
     }
 
     /// Resizes a small disk so that only records count. They are tiny here, beside the journal and preallocated files.
-    pub(super) fn resize_disk(&self) {
+    pub(super) fn resize_disk(&self, image: &MetadataImage) {
+        // A new broker reports its space before its start returns.
+        let id = self.machine.id;
+        let mut partitions = image.topics.iter().flat_map(|topic| &topic.partitions);
+        let is_new = image.brokers.get(id).is_some() && partitions.all(|partition| !partition.replicas.contains(&id));
         if let Some(disk_bytes) = self.disk_bytes
-            && self.machine.node().is_some()
+            && (is_new || self.machine.node().is_some())
         {
             let disk = self.machine.disk();
             disk.set_capacity(disk.used() + (RESERVE_BYTES + disk_bytes).saturating_sub(self.log_bytes()));
