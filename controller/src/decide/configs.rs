@@ -243,10 +243,11 @@ fn clear_stale_elrs(cx: &Context<'_>, changes: &[MetadataRecord]) -> Vec<Metadat
     }
 }
 
+/// A partition without a leader commits nothing, so its ELR holds under any minimum.
 pub(super) fn clear_elrs<'a>(topics: impl Iterator<Item = &'a Arc<TopicImage>>) -> Vec<MetadataRecord> {
     let mut records = Vec::new();
     for topic in topics {
-        for (index, _) in (0..).zip(&topic.partitions).filter(|(_, partition)| !partition.elr.is_empty()) {
+        for (index, _) in (0..).zip(&topic.partitions).filter(|(_, it)| it.has_leader() && !it.elr.is_empty()) {
             let record = PartitionChangeRecord {
                 topic_id: topic.id,
                 partition_id: index,

@@ -32,6 +32,10 @@ impl Cluster {
 
     /// Creates a topic with broker 2 in its ELR.
     fn create(&mut self, name: &str) {
+        self.create_led_by(name, 1);
+    }
+
+    fn create_led_by(&mut self, name: &str, leader: i32) {
         let topic_id = Uuid::from_u128(500 + self.image.topics.len() as u128);
         self.apply(TopicRecord { name: name.into(), topic_id });
         self.apply(PartitionRecord {
@@ -39,7 +43,7 @@ impl Cluster {
             replicas: vec![1, 2],
             isr: vec![1],
             elr: vec![2],
-            leader: 1,
+            leader,
             directories: vec![Uuid::ZERO; 2],
             ..Default::default()
         });
@@ -94,11 +98,12 @@ fn a_rolling_change_applies_with_the_last_broker_and_clears_the_affected_elrs() 
     }
     cluster.create("inherits");
     cluster.create("own");
+    cluster.create_led_by("offline", -1);
     cluster.apply(config_record(&ConfigResource::topic("own"), MIN_ISR.key, Some(&"2".to_owned())));
     assert_eq!(cluster.report(1, MIN_ISR, None), Some("2"));
     assert!(cluster.has_elr("inherits"));
     assert_eq!(cluster.report(2, MIN_ISR, Some("1")), Some("1"));
-    assert!(!cluster.has_elr("inherits") && cluster.has_elr("own"));
+    assert!(!cluster.has_elr("inherits") && cluster.has_elr("own") && cluster.has_elr("offline"));
     cluster.apply(config_record(&ConfigResource::all_brokers(), MIN_ISR.key, Some(&"3".to_owned())));
     assert_eq!(TopicDefaults::default().min_insync(&cluster.image, "inherits"), 3);
 }
