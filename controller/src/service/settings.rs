@@ -96,6 +96,9 @@ impl Controller {
 
     fn quorum_ids(&self) -> Quorum {
         let status = self.status();
-        Quorum { voters: status.voters.into_keys().collect(), observers: status.learners.into_keys().collect() }
+        // A voter with a new disk is a learner without a directory id, until it has caught up.
+        let pending = status.learners.iter().filter(|(_, node)| node.directory_id.is_zero()).map(|(id, _)| *id);
+        let voters = status.voters.into_keys().chain(pending).collect();
+        Quorum { voters, observers: status.learners.into_keys().collect() }
     }
 }
