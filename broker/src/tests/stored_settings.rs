@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use goatq_config::table;
-use goatq_controller::decide::settings::{MIN_ISR, SETTINGS};
+use goatq_controller::decide::settings::{DURABILITY, MIN_ISR, SETTINGS};
 use goatq_controller::decide::topics::{CreateTopics, NewTopic};
 use goatq_runtime::clock::SystemClock;
 use goatq_storage::io::sim::SimDisk;
@@ -56,7 +56,7 @@ async fn a_file_is_overruled_until_all_brokers_agree() {
     let voters = format!("1@{}", socket.local_addr().unwrap());
     let listeners = format!("PLAINTEXT://127.0.0.1:0,CONTROLLER://{}", socket.local_addr().unwrap());
     let common = [("cluster.id", "settings"), ("controller.quorum.voters", &*voters), ("node.silence.timeout.ms", "0")];
-    let voter = [&common[..], &[("listeners", &*listeners)]].concat();
+    let voter = [&common[..], &[("listeners", &*listeners), ("log.durability", "page-cache")]].concat();
     let broker = [("node.id", "2"), ("process.roles", "broker"), ("listeners", "PLAINTEXT://127.0.0.1:0")];
     let disk = Arc::new(SimDisk::new(1));
     let first = start(&voter, "2", &disk, 1).await;
@@ -64,6 +64,8 @@ async fn a_file_is_overruled_until_all_brokers_agree() {
     let second = start(&[common, broker].concat(), "1", &Arc::new(SimDisk::new(2)), 2).await;
     let default_of_second = || second.node().config.topic(None).min_insync_replicas;
     assert_eq!(default_of_second(), 2);
+    assert_eq!(DURABILITY.stored(&second.node().image()), Some("page-cache"));
+    second.node().config.with_layers(|layers| assert_eq!(layers.value(DURABILITY.key), Some("fsync")));
     first.shutdown().await;
     let first = start(&voter, "1", &disk, 3).await;
     assert_eq!(min_isr_of_partition(&first), 1);

@@ -81,7 +81,7 @@ impl Reporter {
             let applies = (has_role || self.file.contains_key(key)) && setting.dynamic(&image).is_none();
             (applies && own != stored).then(|| {
                 format!(
-                    "this node's {key}={own} is overruled: the cluster keeps {key}={stored} until every {role} has \
+                    "this node's file has {key}={own}, but the cluster keeps {key}={stored} until every {role} has \
                      started with the same new value. `goatq cluster doctor` names the nodes that differ, and \
                      `goatq cluster config set` changes the value at once"
                 )

@@ -76,10 +76,10 @@ impl Nodes {
         let effect = if entries().any(|(_, entry)| entry.source == "broker") {
             "A dynamic config of one broker applies only while that node is the active controller.".to_owned()
         } else if self.stores_settings {
-            format!(
-                "The cluster uses {}, and stopped nodes count until they are removed.",
-                entries().next()?.1.value.as_ref()?
-            )
+            // A broker whose file says fsync shows that, whatever is stored.
+            let used =
+                entries().filter_map(|(_, entry)| entry.value.as_deref()).min_by_key(|value| *value == "fsync")?;
+            format!("The cluster uses {used}, and stopped nodes count until they are removed.")
         } else {
             "Each node acts on its own value, so a failover can lose acknowledged records.".to_owned()
         };

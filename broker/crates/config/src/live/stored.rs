@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use goatq_controller::decide::settings::{FileSettings, SETTINGS};
+use goatq_controller::decide::settings::{DURABILITY, FileSettings, SETTINGS};
 use goatq_controller::image::MetadataImage;
 
 use super::LiveConfig;
@@ -22,6 +22,10 @@ impl LiveConfig {
         let file = self.file_settings();
         let mut settings = self.settings.clone();
         for setting in SETTINGS {
+            // The stored value can become fsync while this broker is down. The controller then trusts its logs.
+            if setting.key == DURABILITY.key && setting.in_file(&file) == "fsync" {
+                continue;
+            }
             if let Some(stored) = setting.stored(image).filter(|stored| *stored != setting.in_file(&file)) {
                 settings.stored.insert(setting.key, stored.to_owned());
             }
