@@ -140,7 +140,7 @@ impl Controller {
             let beat = BrokerHeartbeat { ready: beat.ready && (!broker.fenced || self.may_unfence(beat.id)), ..beat };
             let mut next = change(broker, self.must_stay_unfenced(&image, &beat), &beat);
             if next == Some(BrokerChange::ControlledShutdown)
-                && !absent_successors(&image, &[beat.id], &self.absent_brokers(&image)).is_empty()
+                && !absent_successors(&image, &[beat.id], &self.failing_brokers(&image)).is_empty()
             {
                 // The broker asks again. Those others respond or are fenced meanwhile, or it stops within its ISRs.
                 next = None;

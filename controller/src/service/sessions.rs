@@ -141,8 +141,7 @@ impl Controller {
     fn with_absent_successors(&self, mut fencings: Vec<Fencing>, has_expired: bool) -> Option<Vec<Fencing>> {
         let image = self.image();
         let leaving: Vec<i32> = fencings.iter().map(|((id, _), _)| *id).collect();
-        let mut absent = self.absent_brokers(&image);
-        absent.retain(|id| has_expired || !self.may_be_paused(*id));
+        let absent = if has_expired { self.absent_brokers(&image) } else { self.failing_brokers(&image) };
         let successors = absent_successors(&image, &leaving, &absent);
         let silent = self.silent_nodes();
         if !has_expired && successors.iter().any(|id| !silent.contains(id)) {
@@ -154,8 +153,15 @@ impl Controller {
         Some(fencings)
     }
 
+    /// Returns the absent brokers that will soon respond or be fenced.
+    pub(super) fn failing_brokers(&self, image: &MetadataImage) -> BTreeSet<i32> {
+        let mut absent = self.absent_brokers(image);
+        absent.retain(|id| !self.may_be_paused(*id));
+        absent
+    }
+
     /// Whether a broker has responded to this controller, is still connected, and may stay silent for its whole session.
-    /// The failover of another broker does not wait that long.
+    /// The failover or shutdown of another broker does not wait that long.
     fn may_be_paused(&self, id: i32) -> bool {
         let beacons = &self.running.beacons;
         let fences_early = beacons.config.get().is_some_and(|it| it.fences) && beacons.detector.lock().may_fence(id);
