@@ -25,6 +25,8 @@ use super::{Mirrors, queues};
 
 /// Offsets per commit. With 4 KiB of metadata each, they fit into one batch.
 pub(crate) const OFFSETS_PER_COMMIT: usize = 200;
+/// How often an unchanged offset is committed again within `offsets.retention.minutes`.
+const RENEWALS_PER_RETENTION: u32 = 100;
 
 /// Lists the mirror's groups with their coordinators in the source. Adds to `problems` if the list may be incomplete.
 pub(crate) async fn list_groups(
@@ -69,6 +71,14 @@ pub(crate) fn offset_to_commit(
     // The source's leader epochs mean nothing in this log.
     let (partition, leader_epoch) = (source.partition_index, NO_LEADER_EPOCH);
     (offset >= 0 && !is_kept).then_some(OffsetToCommit { partition, offset, leader_epoch, metadata: Some(metadata) })
+}
+
+/// Repeats a copy that was committed by `due_ms`. The source's members do not keep it from expiring in this cluster, so
+/// the offset of a quiet partition could otherwise expire just after a promotion.
+fn renewal(local: &FetchedOffset, due_ms: i64) -> Option<OffsetToCommit> {
+    let FetchedOffset { partition, offset, leader_epoch, .. } = *local;
+    let is_due = leader_epoch == NO_LEADER_EPOCH && local.commit_ms? <= due_ms;
+    is_due.then(|| OffsetToCommit { partition, offset, leader_epoch, metadata: Some(local.metadata.clone()) })
 }
 
 impl Mirrors {
@@ -153,13 +163,15 @@ impl Mirrors {
         Ok(copied)
     }
 
-    /// Commits the offsets that differ. Returns whether there were any.
+    /// Commits the offsets that differ or are due for renewal. Returns whether any differed.
     async fn write_offsets(
         &self,
         group: &ByteString,
         topics: &[OffsetFetchResponseTopic],
         ends: &EndOffsets,
     ) -> Result<bool, MirrorError> {
+        let interval = self.config.current().offsets.retention / RENEWALS_PER_RETENTION;
+        let due_ms = self.clock.wall_ms().saturating_sub(i64::try_from(interval.as_millis()).unwrap_or(i64::MAX));
         let mut changed = false;
         for topic in topics {
             let (Some(topic_id), Some(ends)) = (self.applied.image().topics.id_of(&topic.name), ends.get(&topic.name))
@@ -172,6 +184,7 @@ impl Mirrors {
             let local: BTreeMap<_, _> =
                 local.into_iter().flat_map(|topic| topic.offsets).map(|offset| (offset.partition, offset)).collect();
             let mut offsets = Vec::new();
+            let mut differs = false;
             for source in &topic.partitions {
                 if source.error_code == ErrorCode::UnstableOffsetCommit.code() {
                     return Err(MirrorError::unavailable(
@@ -180,7 +193,9 @@ impl Mirrors {
                 }
                 check(source.error_code, &topic.name)?;
                 let index = source.partition_index;
-                offsets.extend(ends.get(&index).and_then(|end| offset_to_commit(source, local.get(&index), *end)));
+                let moved = ends.get(&index).and_then(|end| offset_to_commit(source, local.get(&index), *end));
+                differs |= moved.is_some();
+                offsets.extend(moved.or_else(|| renewal(local.get(&index)?, due_ms)));
             }
             let is_behind =
                 offsets.iter().any(|new| local.get(&new.partition).is_none_or(|old| old.offset < new.offset));
@@ -189,7 +204,7 @@ impl Mirrors {
                     .commit(group, TopicToCommit { topic: topic.name.clone(), topic_id, offsets: offsets.to_vec() })
                     .await
                 {
-                    Ok(()) => changed = true,
+                    Ok(()) => changed |= differs,
                     Err(GroupError::UnknownMember) if is_behind => {
                         return Err(MirrorError::unavailable(
                             "it has members in this cluster and is further on the source; stop them",
@@ -229,18 +244,31 @@ pub(crate) fn first_error(outcomes: TopicOutcomes) -> Result<(), GroupError> {
 mod tests {
     use super::*;
 
-    fn copied(committed_offset: i64, local: Option<(i64, i32)>, end: i64) -> Option<i64> {
-        let source = OffsetFetchResponsePartition { committed_offset, committed_leader_epoch: 9, ..Default::default() };
-        let local = local.map(|(offset, leader_epoch)| FetchedOffset {
+    fn fetched(offset: i64, leader_epoch: i32) -> FetchedOffset {
+        FetchedOffset {
             partition: 0,
             offset,
             leader_epoch,
             metadata: ByteString::new(),
+            commit_ms: Some(1_000),
             error: None,
-        });
+        }
+    }
+
+    fn copied(committed_offset: i64, local: Option<(i64, i32)>, end: i64) -> Option<i64> {
+        let source = OffsetFetchResponsePartition { committed_offset, committed_leader_epoch: 9, ..Default::default() };
+        let local = local.map(|(offset, leader_epoch)| fetched(offset, leader_epoch));
         let commit = offset_to_commit(&source, local.as_ref(), end)?;
         assert_eq!(commit.leader_epoch, NO_LEADER_EPOCH);
         Some(commit.offset)
+    }
+
+    #[test]
+    fn only_an_old_copy_is_renewed() {
+        let renewed = |local, due_ms| renewal(&local, due_ms).map(|commit| commit.offset);
+        assert_eq!([999, 1_000].map(|due_ms| renewed(fetched(50, -1), due_ms)), [None, Some(50)]);
+        assert_eq!(renewed(fetched(50, 0), 1_000), None, "consumed in this cluster");
+        assert_eq!(renewed(FetchedOffset { commit_ms: None, ..fetched(-1, -1) }, 1_000), None);
     }
 
     #[test]

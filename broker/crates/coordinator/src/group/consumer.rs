@@ -43,6 +43,8 @@ use subscription::CachedTopics;
 pub struct ConsumerGroup {
     /// The group epoch, bumped by every change that requires a new assignment.
     pub epoch: i32,
+    /// When the group epoch was last written. In an empty group, that is when the last member left.
+    pub(super) epoch_ms: i64,
     /// Hash of the subscribed topics' metadata at that epoch.
     topics_hash: i64,
     /// The epoch of the target assignment.

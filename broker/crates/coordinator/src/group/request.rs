@@ -186,6 +186,8 @@ pub struct FetchedOffset {
     pub offset: i64,
     pub leader_epoch: i32,
     pub metadata: ByteString,
+    /// The time of the commit, if there is an offset.
+    pub commit_ms: Option<i64>,
     pub error: Option<GroupError>,
 }
 

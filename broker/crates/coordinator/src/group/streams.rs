@@ -49,6 +49,8 @@ pub const STATIC_LEAVE_EPOCH: i32 = -2;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StreamsGroup {
     metadata: GroupMetadata,
+    /// When the group epoch was last written. In an empty group, that is when the last member left.
+    pub(super) epoch_ms: i64,
     topology: Arc<Topology>,
     members: Table<Arc<MemberMetadata>>,
     target_metadata: TargetMetadata,
@@ -108,6 +110,7 @@ impl Default for StreamsGroup {
     fn default() -> Self {
         Self {
             metadata: GroupMetadata { epoch: FIRST_EPOCH, ..GroupMetadata::default() },
+            epoch_ms: 0,
             topology: Arc::default(),
             members: Table::default(),
             target_metadata: TargetMetadata { assignment_epoch: FIRST_EPOCH, assignment_timestamp: 0 },

@@ -4,6 +4,7 @@ mod chaos;
 mod classic_client;
 mod consumers;
 mod memory;
+pub(super) mod retention;
 mod scripts;
 mod sharing;
 mod show;

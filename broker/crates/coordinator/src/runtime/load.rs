@@ -84,7 +84,7 @@ impl<M: StateMachine> Loader<M> {
             if record.offset < self.position {
                 continue;
             }
-            let at = Position { offset: record.offset, producer_id };
+            let at = Position { offset: record.offset, timestamp_ms: record.timestamp, producer_id };
             // Coordinator records always have a key.
             let Some(key) = record.key else { continue };
             match M::decode(&key, record.value.as_ref()) {

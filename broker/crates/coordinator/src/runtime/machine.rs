@@ -34,6 +34,8 @@ impl Now {
 pub struct Position {
     /// Offset of the record.
     pub offset: i64,
+    /// The wall time at which the record was written.
+    pub timestamp_ms: i64,
     /// The producer id, if the record is transactional. It then takes effect when the transaction commits.
     pub producer_id: Option<i64>,
 }

@@ -379,7 +379,8 @@ impl<M: StateMachine> ShardCore<M> {
             debug_assert!(divisible || part.len() == records.len(), "the records of an event are one atomic batch");
             self.machine.on_committed(self.log.high_watermark());
             for record in records.by_ref().take(part.len()) {
-                self.machine.replay(Position { offset, producer_id: producer.map(|producer| producer.id) }, record);
+                let producer_id = producer.map(|producer| producer.id);
+                self.machine.replay(Position { offset, timestamp_ms: now.wall_ms, producer_id }, record);
                 offset = offset.saturating_add(1);
             }
             self.appended = offset;

@@ -74,6 +74,24 @@ fn a_full_pool_refuses_new_ids_and_large_transactions() {
     assert_eq!(pool.used(), 0);
 }
 
+#[test]
+fn a_timeout_counts_from_the_first_partition_and_expiry_from_the_last_marker() {
+    let memory = TxnMemory::new(Pool::unlimited(Resource::Transactions));
+    let rules = Arc::new(TxnRules { memory, id_expiration_ms: 100, expiry_interval: Duration::from_millis(1) });
+    let mut script = Script { shard: TestShard::new(move || TxnShard::new(rules.clone(), 5)), ..Script::new() };
+    let mut state_after = |steps: &str| {
+        script.run(&steps.replace("; ", "\n"));
+        script.shard.machine().durable().values().next().map(|txn| txn.state)
+    };
+    assert_eq!(state_after("init fresh=7 timeout=500; advance ms=99"), Some(TxnState::Empty));
+    let open = "add producer=7/0 partitions=a/0; advance ms=200; reload; advance ms=299";
+    assert_eq!(state_after(open), Some(TxnState::Ongoing));
+    assert_eq!(state_after("advance ms=1"), Some(TxnState::PrepareAbort));
+    let ended = "advance ms=200; courier; ended number=1; advance ms=50; reload; advance ms=49";
+    assert_eq!(state_after(ended), Some(TxnState::CompleteAbort));
+    assert_eq!(state_after("advance ms=1"), None);
+}
+
 fn next(step: Result<Transition, TxnError>) -> Txn {
     match step {
         Ok(Transition::To(txn)) => *txn,

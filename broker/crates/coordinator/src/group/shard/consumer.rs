@@ -128,7 +128,8 @@ impl GroupShard {
         self.consumers.get(id).map(|group| group.describe(&self.rules.consumers)).ok_or(GroupError::GroupNotFound)
     }
 
-    pub(super) fn replay_consumer(&mut self, id: &ByteString, change: Change) {
+    pub(super) fn replay_consumer(&mut self, id: &ByteString, change: Change, timestamp_ms: i64) {
+        let sets_epoch = matches!(change, Change::Epoch(Some(_)));
         let removes_member = matches!(change, Change::Member(_, None));
         let deletes_group = matches!(change, Change::Epoch(None));
         if let Some(group) = self.consumers.get_mut(id) {
@@ -140,6 +141,9 @@ impl GroupShard {
         }
         if deletes_group {
             self.consumers.remove(id);
+        }
+        if sets_epoch && let Some(group) = self.consumers.get_mut(id) {
+            group.epoch_ms = timestamp_ms;
         }
         if removes_member {
             self.drop_unused_schedule(id);

@@ -207,9 +207,9 @@ impl StateMachine for GroupShard {
                     self.charge(&key.0);
                 }
             }
-            GroupRecord::Consumer { group, change } => self.replay_consumer(&group, change),
+            GroupRecord::Consumer { group, change } => self.replay_consumer(&group, change, position.timestamp_ms),
             GroupRecord::Share { group, change } => self.replay_share(&group, change),
-            GroupRecord::Streams { group, change } => self.replay_streams(&group, change),
+            GroupRecord::Streams { group, change } => self.replay_streams(&group, change, position.timestamp_ms),
         }
     }
 

@@ -27,37 +27,10 @@ const OFFSET_BYTES_PER_PASS: usize = 2 << 20;
 /// Delay between the passes of one expiry scan.
 const PASS_PAUSE: Duration = Duration::from_millis(20);
 
-/// The point from which offset retention is measured.
-enum ExpiryBasis {
-    /// From when the group became empty.
-    SinceEmpty(i64),
-    /// From each commit, for topics that the group does not consume.
-    SinceCommit,
-}
-
-impl ExpiryBasis {
-    /// Returns the basis for expiring a classic group's offsets, or `None` if they cannot currently expire (KIP-211).
-    fn of(group: &Group) -> Option<Self> {
-        match (&group.protocol_type, group.state) {
-            (None, _) => Some(Self::SinceCommit),
-            (Some(_), GroupState::Empty) => Some(group.since_ms.map_or(Self::SinceCommit, Self::SinceEmpty)),
-            (Some(_), GroupState::Stable) if group.is_consumer_group() && group.topics.is_some() => {
-                Some(Self::SinceCommit)
-            }
-            _ => None,
-        }
-    }
-
-    fn is_expired(&self, offset: &StoredOffset, now_ms: i64, retention_ms: i64) -> bool {
-        if let Some(expire_ms) = offset.expire_ms {
-            return now_ms >= expire_ms;
-        }
-        let since = match self {
-            Self::SinceEmpty(ms) => *ms,
-            Self::SinceCommit => offset.commit_ms,
-        };
-        now_ms.saturating_sub(since) >= retention_ms
-    }
+/// Retention counts from the commit, or from when the group became empty if that is later.
+fn is_expired(offset: &StoredOffset, emptied_ms: Option<i64>, now_ms: i64, retention_ms: i64) -> bool {
+    let since_ms = offset.commit_ms.max(emptied_ms.unwrap_or(i64::MIN));
+    now_ms >= offset.expire_ms.unwrap_or(since_ms.saturating_add(retention_ms))
 }
 
 impl GroupShard {
@@ -91,17 +64,16 @@ impl GroupShard {
     }
 
     fn expire_group(&self, cx: &mut EventContext<'_>, group: &Group) {
-        let has_offsets = self.offsets.for_group(&group.id).is_some();
-        let kept = match ExpiryBasis::of(group) {
-            None if has_offsets => return,
-            expiry_basis => {
-                self.expire_offsets(cx, &group.id, &expiry_basis.unwrap_or(ExpiryBasis::SinceCommit), |topic| {
-                    group.is_subscribed(topic)
-                })
-            }
-        };
+        let is_empty = group.state == GroupState::Empty;
+        let knows_topics = group.state == GroupState::Stable && group.is_consumer_group() && group.topics.is_some();
+        // Members with unknown subscriptions may use any offset (KIP-211).
+        if !is_empty && !knows_topics {
+            return;
+        }
+        let emptied_ms = if is_empty { group.since_ms } else { None };
+        let kept = self.expire_offsets(cx, &group.id, emptied_ms, |topic| group.is_subscribed(topic));
         // Keep the group if a pending member is about to join.
-        if !kept && group.state == GroupState::Empty && group.pending_joins.is_empty() {
+        if !kept && is_empty && group.pending_joins.is_empty() {
             cx.write(GroupRecord::group_tombstone(&group.id));
         }
     }
@@ -109,14 +81,16 @@ impl GroupShard {
     fn expire_consumers(&self, cx: &mut EventContext<'_>, id: &ByteString) {
         let Some(group) = self.consumers.get(id) else { return };
         let topics = self.offsets.for_group(id).into_iter().flat_map(BTreeMap::keys);
-        let kept = self.expire_offsets(cx, id, &ExpiryBasis::SinceCommit, group.subscribes(topics));
+        let emptied_ms = group.is_empty().then_some(group.epoch_ms);
+        let kept = self.expire_offsets(cx, id, emptied_ms, group.subscribes(topics));
         if !kept && group.is_empty() {
             cx.write_consumer_changes(id, group.tombstones());
         }
     }
 
     fn expire_streams(&self, cx: &mut EventContext<'_>, id: &ByteString, group: &StreamsGroup) {
-        let kept = self.expire_offsets(cx, id, &ExpiryBasis::SinceCommit, |topic| group.is_subscribed(topic));
+        let emptied_ms = group.is_empty().then_some(group.epoch_ms);
+        let kept = self.expire_offsets(cx, id, emptied_ms, |topic| group.is_subscribed(topic));
         if !kept && group.is_empty() {
             cx.write_streams_changes(id, group.tombstones());
         }
@@ -127,7 +101,7 @@ impl GroupShard {
         &self,
         cx: &mut EventContext<'_>,
         id: &ByteString,
-        expiry_basis: &ExpiryBasis,
+        emptied_ms: Option<i64>,
         is_used: impl Fn(&str) -> bool,
     ) -> bool {
         let mut kept = self.offsets.has_pending(id);
@@ -136,7 +110,7 @@ impl GroupShard {
             let used = is_used(topic);
             for (partition, offset) in partitions {
                 let expired =
-                    cx.now.expiry_ms().is_some_and(|ms| expiry_basis.is_expired(&offset.value, ms, retention_ms))
+                    cx.now.expiry_ms().is_some_and(|ms| is_expired(&offset.value, emptied_ms, ms, retention_ms))
                         && !self.is_recoverable(topic, &offset.value);
                 if expired && !used && !self.offsets.is_pending(id, topic, *partition) {
                     cx.counts.expirations = cx.counts.expirations.saturating_add(1);

@@ -154,9 +154,17 @@ impl GroupShard {
                 offset: known.offset,
                 leader_epoch: known.leader_epoch,
                 metadata: known.metadata.clone(),
+                commit_ms: Some(known.commit_ms),
                 error,
             },
-            None => FetchedOffset { partition, offset: -1, leader_epoch: -1, metadata: ByteString::new(), error },
+            None => FetchedOffset {
+                partition,
+                offset: -1,
+                leader_epoch: -1,
+                metadata: ByteString::new(),
+                commit_ms: None,
+                error,
+            },
         }
     }
 

@@ -105,7 +105,8 @@ impl GroupShard {
         }
     }
 
-    pub(super) fn replay_streams(&mut self, id: &ByteString, change: Change) {
+    pub(super) fn replay_streams(&mut self, id: &ByteString, change: Change, timestamp_ms: i64) {
+        let sets_epoch = matches!(change, Change::Metadata(Some(_)));
         let removes_member = matches!(change, Change::Member(_, None));
         if let Some(volatile) = self.streams_volatile.get_mut(id) {
             volatile.clear_endpoints();
@@ -118,6 +119,9 @@ impl GroupShard {
             // Any classic group with this id was a simple group that held only offsets.
             self.groups.remove(id);
             self.streams.entry(id.clone()).or_default().replay(change);
+        }
+        if sets_epoch && let Some(group) = self.streams.get_mut(id) {
+            group.epoch_ms = timestamp_ms;
         }
         if removes_member {
             self.drop_unused_schedule(id);

@@ -18,6 +18,7 @@ use crate::group::request::streams::{StatusCode, StreamsError, StreamsHeartbeat,
 use crate::group::request::{GroupRequest, GroupResponse};
 use crate::group::shard::GroupShard;
 use crate::group::state::streams::{Tasks, encode};
+use crate::group::tests::retention::{assert_retention_starts_now, shard_with_offset};
 use crate::group::tests::{TIMEOUTS, check_replay, metadata, rules, shard};
 use crate::runtime::testing::TestShard;
 
@@ -236,6 +237,15 @@ fn timeouts_remove_members_and_then_the_group() {
     app.shard.advance(rules().expiry_interval);
     assert!(app.shard.machine().streams.is_empty() && app.shard.machine().streams_volatile.is_empty());
     check_replay(&app.shard);
+}
+
+#[test]
+fn offset_retention_counts_from_when_the_last_member_leaves() {
+    let mut app = App { shard: shard_with_offset("app"), ..App::new(1, 0) };
+    app.heartbeat("a");
+    app.shard.advance(Duration::from_secs(1));
+    app.send("a", |request| request.member_epoch = -1).unwrap();
+    assert_retention_starts_now(app.shard);
 }
 
 #[test]

@@ -70,7 +70,7 @@ impl Coordinator {
         for record in effects.records.iter().take(kept) {
             let encoded = ShareShard::encode(record).unwrap();
             let decoded = ShareShard::decode(&encoded.key, encoded.value.as_ref()).unwrap().unwrap();
-            self.shard.replay(Position { offset: 0, producer_id: None }, decoded);
+            self.shard.replay(Position { offset: 0, timestamp_ms: 0, producer_id: None }, decoded);
             self.compacted.remove(&encoded.key);
             self.compacted.extend(encoded.value.map(|value| (encoded.key, value)));
         }
