@@ -8,7 +8,7 @@ pub mod subscription;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Write};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -95,6 +95,8 @@ struct Instance {
 #[derive(Debug, Default)]
 struct State {
     instances: BTreeMap<(Uuid, String), Instance>,
+    /// The keys of `instances`, from the one that has been silent longest.
+    by_last_seen: BTreeSet<(Duration, (Uuid, String))>,
     sample_bytes: usize,
     next_expiry_check: Duration,
     pushes: BTreeMap<Option<TelemetryError>, u64>,
@@ -210,10 +212,12 @@ impl State {
         self.expire(now);
         let key = client.key();
         if self.instances.len() >= MAX_INSTANCES && !self.instances.contains_key(&key) {
-            let oldest = self.instances.iter().min_by_key(|(_, it)| it.last_seen).map(|(key, _)| key.clone());
+            let oldest = self.by_last_seen.pop_first().map(|(_, key)| key);
             self.sample_bytes -= oldest.and_then(|key| self.instances.remove(&key)).map_or(0, |it| it.samples.bytes);
         }
-        let instance = self.instances.entry(key).or_default();
+        let instance = self.instances.entry(key.clone()).or_default();
+        self.by_last_seen.remove(&(instance.last_seen, key.clone()));
+        self.by_last_seen.insert((now, key));
         (instance.last_seen, instance.expires) = (now, now + MIN_EXPIRY.max(3 * subscription.interval()));
         let (connection, subscription_id) = (client.connection, subscription.id);
         if instance.session.subscription_id != subscription_id {
@@ -228,7 +232,10 @@ impl State {
     fn expire(&mut self, now: Duration) {
         if now >= self.next_expiry_check {
             self.next_expiry_check = now + EXPIRY_CHECK_INTERVAL;
-            self.instances.retain(|_, instance| now < instance.expires);
+            for (key, instance) in self.instances.extract_if(.., |_, instance| instance.expires <= now) {
+                self.by_last_seen.remove(&(instance.last_seen, key));
+            }
+            debug_assert_eq!(self.by_last_seen.len(), self.instances.len(), "each instance is listed once");
             self.sample_bytes = self.instances.values().map(|instance| instance.samples.bytes).sum();
         }
     }
