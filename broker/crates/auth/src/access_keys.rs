@@ -37,6 +37,10 @@ impl AccessKey {
         serde_json::from_str(stored).ok()
     }
 
+    pub fn is_expired(&self, now_ms: i64) -> bool {
+        self.expires_ms.is_some_and(|at_ms| at_ms <= now_ms)
+    }
+
     fn context(&self, id: &str) -> String {
         format!("access-key/{id}/{}/{}", self.expires_ms.unwrap_or(-1), self.principal)
     }
@@ -97,5 +101,17 @@ impl AccessKey {
     pub fn revocation(image: &MetadataImage, id: &str) -> Option<SwapSqsValue> {
         let expected = Some(SqsSubject::AccessKeys.get(image, id)?.to_owned());
         Some(SwapSqsValue { subject: SqsSubject::AccessKeys, key: id.to_owned(), expected, value: None })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stored_key_is_valid_until_its_expiry_time() {
+        let key = AccessKey::parse(r#"{"principal":"User:a","secret":"s","created_ms":1,"expires_ms":100}"#).unwrap();
+        assert_eq!([99, 100].map(|now_ms| key.is_expired(now_ms)), [false, true]);
+        assert!(!AccessKey { expires_ms: None, ..key }.is_expired(i64::MAX));
     }
 }

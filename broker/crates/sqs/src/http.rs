@@ -251,7 +251,7 @@ impl Sqs {
         let key = AccessKey::find(&self.node.image(), id).ok_or_else(|| {
             UNKNOWN_KEY.because("The access key is unknown or revoked. Create one with `goatq user create-key`.")
         })?;
-        if key.expires_ms.is_some_and(|at_ms| at_ms <= self.node.clock.wall_ms()) {
+        if key.is_expired(self.node.clock.wall_ms()) {
             return Err(EXPIRED_KEY.because("The access key has expired. Create one with `goatq user create-key`."));
         }
         key.revealed(id, self.node.config.keyring())

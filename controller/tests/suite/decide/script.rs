@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use datadriven::TestCase;
 use goatq_controller::{
     decide::{
-        Command, ConfigValidator, Context, InvalidConfig, TopicDefaults,
+        Command, ConfigValidator, Context, Decision, InvalidConfig, TopicDefaults,
         alter_partition::{AlterPartition, NewIsr},
         brokers::{BrokerChange, ChangeBroker, IncarnationHistory, RegisterBroker, UnregisterBroker},
         cluster::FormCluster,
@@ -66,7 +66,7 @@ impl ConfigValidator for TestValidator {
 }
 
 pub(crate) struct Harness {
-    image: MetadataImage,
+    pub(crate) image: MetadataImage,
     entropy: Entropy,
     defaults: TopicDefaults,
     supported: SupportedFeatures,
@@ -212,14 +212,7 @@ impl Harness {
         C::Response: print::PrintResponse,
     {
         let before = self.image.clone();
-        let mut cx = Context {
-            image: &before,
-            validator: &TestValidator,
-            defaults: &self.defaults,
-            supported: &self.supported,
-            entropy: &mut self.entropy,
-        };
-        let decision = command.decide(&mut cx);
+        let decision = self.decide(command);
         let mut out = print::PrintResponse::print(&decision.response);
         for record in &decision.records {
             replay(&mut self.image, record).unwrap_or_else(|error| panic!("{record:?}: {error}"));
@@ -227,6 +220,25 @@ impl Harness {
         }
         self.check(&before);
         out
+    }
+
+    fn decide<C: Command>(&mut self, command: C) -> Decision<C::Response> {
+        command.decide(&mut Context {
+            image: &self.image,
+            validator: &TestValidator,
+            defaults: &self.defaults,
+            supported: &self.supported,
+            entropy: &mut self.entropy,
+        })
+    }
+
+    /// Runs a command, and continues from a snapshot as a new controller would.
+    pub(crate) fn submit<C: Command>(&mut self, command: C) -> C::Response {
+        let decision = self.decide(command);
+        decision.records.iter().for_each(|record| replay(&mut self.image, record).unwrap());
+        let before = std::mem::take(&mut self.image);
+        records(&before).for_each(|record| replay(&mut self.image, &record).unwrap());
+        decision.response
     }
 
     /// Checks the invariants after a step.

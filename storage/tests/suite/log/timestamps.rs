@@ -1,9 +1,10 @@
 //! Periods, absent and negative timestamps, and stored batches whose header omits the maximum timestamp.
 
+use goatq_protocol::record::control::EndTxnMarker;
 use goatq_protocol::record::{Batch, BatchBuilder, BatchOptions, Compression, Limits, NewRecord};
 use goatq_storage::{
     config::{CleanupPolicy, LogConfig},
-    log::{CompactOptions, Log},
+    log::{AppendOptions, CompactOptions, Log, Origin},
 };
 
 use super::bench::{Bench, End, batch, wait};
@@ -151,7 +152,7 @@ fn compaction_keeps_negative_timestamps_beside_a_delete_horizon() {
 fn a_producer_expires_from_its_last_write_however_old_its_records_are() {
     let options = BatchOptions { producer_id: 7, producer_epoch: 0, base_sequence: 0, ..BatchOptions::default() };
     for timestamp in [-1, NOW - 1_000 * HOUR, NOW] {
-        let sent = batch(options, timestamp, &[(None, Some("once"))]);
+        let sent = batch(options.clone(), timestamp, &[(None, Some("once"))]);
         for bench in layouts(std::slice::from_ref(&sent)) {
             let end_ms = NOW + bench.config.producer_id_expiration_ms;
             assert_eq!([NOW, end_ms - 1].map(|now_ms| bench.log.expire_producers(now_ms)), [0, 0]);
@@ -179,5 +180,24 @@ fn local_retention_and_the_copy_lag_count_from_the_newest_record() {
         let times = [NOW + 90, NOW + 91];
         assert_eq!(times.map(|now_ms| bench.log.expired_end(100, -1, now_ms, 2).unwrap()), [0, 2]);
         assert_eq!(times.map(|now_ms| bench.log.lagged_end(100, -1, now_ms).unwrap()), [0, 2]);
+    }
+}
+
+#[test]
+fn old_tombstones_and_markers_count_from_their_first_compaction() {
+    let old = NOW - 1_000 * HOUR;
+    let marker = EndTxnMarker { committed: true, coordinator_epoch: 0 }.to_batch(7, 0, old).unwrap();
+    for first in [dated(&[old]), marker] {
+        let mut bench = log_of(LogConfig { delete_retention_ms: HOUR, ..compacted() }, [], None);
+        let options = AppendOptions { leader_epoch: 0, origin: Origin::Coordinator, now_ms: NOW };
+        bench.log.append(vec![first], options).unwrap();
+        for (now_ms, records) in [(NOW, 1), (NOW + HOUR - 1, 1), (NOW + HOUR, 0)] {
+            bench.append(batch(BatchOptions::default(), old, &[(Some("other"), Some("value"))])).unwrap();
+            bench.log.seal_at(bench.log.log_end_offset(), now_ms).unwrap();
+            bench.checkpoint();
+            compact(&bench.log, now_ms);
+            assert_eq!(bench.read_all(1 << 20)[0].header().record_count, records, "at {now_ms}");
+            bench = bench.reopen(End::Kill).unwrap();
+        }
     }
 }

@@ -62,8 +62,7 @@ impl Tiering {
             spans.iter().filter(|(offsets, _)| offsets.start >= manifest.end_offset()).map(|(_, bytes)| bytes).sum();
         let end_position = manifest.entries.last().map_or(0, |last| last.end_position).saturating_add_unsigned(local);
         let is_retained = |entry: &RemoteEntry| {
-            (bytes < 0 || end_position - entry.end_position < bytes)
-                && (ms < 0 || entry.retention_timestamp >= now_ms.saturating_sub(ms))
+            (bytes < 0 || end_position - entry.end_position < bytes) && !has_expired(entry, ms, now_ms)
         };
         // While the oldest segment stays, the store is not needed.
         let is_first = |entry: &RemoteEntry| !manifest.entries.is_empty() && entry.end_offset > manifest.start_offset;
@@ -156,5 +155,21 @@ impl Tiering {
             log.retain(now_ms, start.min(partition.held_from(now))).map(drop)
         })
         .await
+    }
+}
+
+fn has_expired(entry: &RemoteEntry, retention_ms: i64, now_ms: i64) -> bool {
+    retention_ms >= 0 && entry.retention_timestamp < now_ms.saturating_sub(retention_ms)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_remote_segment_stays_for_its_whole_retention() {
+        let entry = RemoteEntry { max_timestamp: -1, retention_timestamp: 1_000, ..RemoteEntry::default() };
+        assert_eq!([1_100, 1_101].map(|now_ms| has_expired(&entry, 100, now_ms)), [false, true]);
+        assert!(!has_expired(&entry, -1, i64::MAX));
     }
 }

@@ -356,3 +356,16 @@ fn a_clock_that_is_behind_delays_expiry_by_as_much() {
     queue.advance(1);
     assert_eq!(queue.fetch("a", 1), NONE);
 }
+
+#[test]
+fn a_ttl_counts_from_the_due_time_under_a_new_leader() {
+    let mut queue = Fixture::new("");
+    queue.produce(&["goatq-delay-ms=500 goatq-ttl-ms=100"; 2]);
+    queue.advance(499);
+    assert_eq!(queue.fetch("a", 1), NONE);
+    queue.fail_over();
+    queue.advance(100);
+    assert_eq!(queue.fetch("a", 1), [0]);
+    queue.advance(1);
+    assert_eq!(queue.fetch("a", 1), NONE);
+}

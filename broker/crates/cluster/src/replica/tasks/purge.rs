@@ -39,7 +39,7 @@ pub async fn run(parts: TaskParts, applied: AppliedMetadata, directories: Arc<Di
             let surplus: Vec<_> =
                 deletions.drain(..deletions.len().saturating_sub(MAX_RECOVERABLE)).map(DeletionId::from).collect();
             let expired: Vec<_> =
-                deletions.into_iter().filter(|it| Some(it.expires_ms) <= now_ms).map(DeletionId::from).collect();
+                deletions.into_iter().filter(|it| has_expired(it, now_ms)).map(DeletionId::from).collect();
             purge(&parts, &image, &expired, "deleted.topic.retention.ms has passed").await;
             purge(&parts, &image, &surplus, "too many topics are recoverable").await;
         }
@@ -63,6 +63,10 @@ pub async fn run(parts: TaskParts, applied: AppliedMetadata, directories: Arc<Di
             }
         }
     }
+}
+
+fn has_expired(deletion: &TopicDeletionRecord, now_ms: Option<i64>) -> bool {
+    now_ms.is_some_and(|now_ms| deletion.expires_ms <= now_ms)
 }
 
 /// Returns the recoverable topics, oldest deletion first.
@@ -120,6 +124,12 @@ async fn purge(parts: &TaskParts, image: &MetadataImage, deletions: &[DeletionId
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_topic_stays_until_a_confirmed_clock_ends_its_retention() {
+        let deletion = TopicDeletionRecord { expires_ms: 1_000, ..TopicDeletionRecord::default() };
+        assert_eq!([None, Some(999), Some(1_000)].map(|now_ms| has_expired(&deletion, now_ms)), [false, false, true]);
+    }
 
     #[test]
     fn only_as_many_topics_are_purged_as_free_the_space() {
