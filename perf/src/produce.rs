@@ -119,6 +119,7 @@ pub(crate) async fn open_producers(
             batch_records: load.records_per_batch(),
             linger: load.linger,
             schedule,
+            postponed: None,
         };
         producers.push(Producer { receiver, sending, in_flight: usize::from(load.in_flight) });
     }
@@ -133,12 +134,23 @@ impl Producer {
     }
 
     /// Produces until the run ends and all responses have arrived. `sent` counts the records that the broker accepted.
-    async fn run(self, run: &Run, sent: &Cell<u64>) -> Result<()> {
+    async fn run(mut self, run: &Run, sent: &Cell<u64>) -> Result<()> {
+        loop {
+            self.run_session(run, sent).await?;
+            if self.sending.postponed.is_none() {
+                return Ok(());
+            }
+            self.sending.sender.authenticate(&mut self.receiver).await?;
+        }
+    }
+
+    /// Like [`Self::run`], but also ends when the SASL session must be renewed.
+    async fn run_session(&mut self, run: &Run, sent: &Cell<u64>) -> Result<()> {
         let slots = Semaphore::new(self.in_flight);
         let (pending, mut awaiting_response) = mpsc::channel::<Pending>(self.in_flight);
         let pacer = self.sending.schedule.as_ref().map(|schedule| schedule.pacer);
         let version = self.sending.version;
-        let Self { mut receiver, sending, .. } = self;
+        let Self { receiver, sending, .. } = self;
         let account = |request: &Pending| {
             sent.set(sent.get() + request.counts.records);
             record(run, pacer.as_ref(), request);

@@ -9,7 +9,7 @@ use goatq_protocol::client::{ClientCodec, decode_correlated, response_length};
 use goatq_protocol::message::{ApiVersionsRequest, ApiVersionsResponse};
 use goatq_protocol::wire::{Request, VersionRange, Versioned};
 use goatq_protocol::{ApiKey, ErrorCode, frame};
-use goatq_security::client::RequestChannel;
+use goatq_security::client::{Renewal, RequestChannel};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
@@ -35,6 +35,8 @@ pub(crate) struct Versions(BTreeMap<i16, VersionRange>);
 pub(crate) struct Sender {
     stream: WriteHalf,
     codec: ClientCodec,
+    host: String,
+    renewal: Option<Renewal>,
     /// Encoded requests waiting for the next flush.
     unsent: Vec<Bytes>,
     unsent_bytes: usize,
@@ -53,7 +55,8 @@ impl Connection {
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
         let (read, write) = security::encrypt(stream, host).await?;
         let codec = ClientCodec::new("goatq-perf");
-        let sender = Sender { stream: write, codec, unsent: Vec::new(), unsent_bytes: 0 };
+        let sender =
+            Sender { stream: write, codec, host: host.to_owned(), renewal: None, unsent: Vec::new(), unsent_bytes: 0 };
         let receiver = Receiver { stream: read, buffer: BytesMut::new() };
         let oldest = Versions([(ApiKey::ApiVersions.code(), VersionRange::new(0, 0))].into());
         let mut connection = Self { versions: oldest, sender, receiver };
@@ -62,19 +65,27 @@ impl Connection {
         let ranges =
             response.api_keys.iter().map(|api| (api.api_key, VersionRange::new(api.min_version, api.max_version)));
         connection.versions = Versions(ranges.collect());
-        security::settings().authenticate(&mut connection, host).await?;
+        connection.sender.authenticate(&mut connection.receiver).await?;
         Ok(connection)
     }
 
     /// Sends one request and waits for its response. No other request may be in flight.
     pub(crate) async fn call<R: Request>(&mut self, request: &R) -> Result<R::Response> {
+        if self.sender.must_renew_session() {
+            self.sender.authenticate(&mut self.receiver).await?;
+        }
         let version = self.versions.of::<R>()?;
         let correlation_id = self.sender.send(request, version).await?;
         self.receiver.receive::<R>(correlation_id, version).await
     }
 }
 
-impl RequestChannel for Connection {
+struct SaslChannel<'a> {
+    sender: &'a mut Sender,
+    receiver: &'a mut Receiver,
+}
+
+impl RequestChannel for SaslChannel<'_> {
     async fn round_trip<R: Request + Sync>(&mut self, request: &R, version: i16) -> io::Result<R::Response> {
         let correlation_id = self.sender.send(request, version).await.map_err(io::Error::other)?;
         self.receiver.receive::<R>(correlation_id, version).await.map_err(io::Error::other)
@@ -94,6 +105,20 @@ impl Versions {
 }
 
 impl Sender {
+    /// Whether [`Sender::authenticate`] must precede the next request.
+    pub(crate) fn must_renew_session(&self) -> bool {
+        self.renewal.is_some_and(|renewal| renewal.is_due())
+    }
+
+    /// Opens or renews the SASL session, if the protocol has one. No request may be in flight.
+    pub(crate) async fn authenticate(&mut self, receiver: &mut Receiver) -> Result<()> {
+        let host = self.host.clone();
+        let previous = self.renewal;
+        let mut channel = SaslChannel { sender: self, receiver };
+        self.renewal = Box::pin(security::settings().open_session(&mut channel, &host, previous)).await?;
+        Ok(())
+    }
+
     /// Writes a request and returns its correlation id.
     pub(crate) async fn send<R: Request>(&mut self, request: &R, version: i16) -> Result<i32> {
         let correlation_id = self.queue(request, version)?;

@@ -72,11 +72,14 @@ pub(super) struct RequestWriter {
     /// How long to wait for a batch to fill.
     pub(super) linger: Duration,
     pub(super) schedule: Option<Schedule>,
+    /// The result of [`Self::next_batch`] that waits for a new SASL session.
+    pub(super) postponed: Option<(u64, usize)>,
 }
 
 impl RequestWriter {
+    /// Sends until the run ends or a batch is postponed.
     pub(super) async fn run(
-        mut self,
+        &mut self,
         run: &Run,
         slots: &Semaphore,
         pending: mpsc::Sender<Pending>,
@@ -87,7 +90,7 @@ impl RequestWriter {
         }
         loop {
             self.slot(slots).await?;
-            let Some((first, count)) = self.next_batch(run).await? else { return self.sender.flush().await };
+            let Some((first, count)) = self.next_in_session(run).await? else { return self.sender.flush().await };
             let batches = self.batches(run, first, count)?;
             let batch_bytes = batches.iter().map(|(_, records)| records.len() as u64).sum();
             let counts = Counts { records: count as u64, requests: 1, batch_bytes };
@@ -120,6 +123,19 @@ impl RequestWriter {
             }
         }
         Ok(())
+    }
+
+    /// Like [`Self::next_batch`], but postpones the batch once if the session must be renewed.
+    async fn next_in_session(&mut self, run: &Run) -> Result<Option<(u64, usize)>> {
+        if self.postponed.is_some() {
+            return Ok(self.postponed.take());
+        }
+        let batch = self.next_batch(run).await?;
+        if self.sender.must_renew_session() {
+            self.postponed = batch;
+            return Ok(None);
+        }
+        Ok(batch)
     }
 
     /// Waits until records are due. Returns the schedule number of the first one, and the count.

@@ -105,3 +105,19 @@ fn a_closed_pipe_does_not_change_the_exit_status() {
         assert_eq!(command.status().unwrap().code(), Some(code), "{args:?}");
     }
 }
+
+#[test]
+fn a_producer_renews_its_session_and_sends_each_record_once() {
+    let stub = Stub::start().unwrap();
+    let config = tempfile::NamedTempFile::new().unwrap();
+    let login = "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.username=a\nsasl.password=b";
+    std::fs::write(&config, login).unwrap();
+    let mut command = Command::new(env!("CARGO_BIN_EXE_goatq-perf"));
+    command.args("produce --topic=t --create=1 --rate=100 --records=150 --warm-up=0".split(' '));
+    command.arg(format!("--bootstrap=127.0.0.1:{}", stub.port)).arg("--command-config").arg(config.path());
+    let output = command.output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let state = stub.state();
+    assert!(state.has_renewed_producer);
+    assert_eq!(state.topics["t"][0].last().unwrap().0, 150);
+}

@@ -19,7 +19,7 @@ use goatq_protocol::message::produce::{PartitionProduceResponse, TopicProduceRes
 use goatq_protocol::message::{
     ApiVersionsResponse, CreateTopicsRequest, CreateTopicsResponse, DeleteTopicsRequest, DeleteTopicsResponse,
     FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse, MetadataRequest, MetadataResponse,
-    ProduceRequest, ProduceResponse,
+    ProduceRequest, ProduceResponse, SaslAuthenticateResponse, SaslHandshakeResponse,
 };
 use goatq_protocol::record::split;
 use goatq_protocol::wire::{Response, Versioned};
@@ -44,7 +44,9 @@ type Log = Vec<(i64, Bytes)>;
 /// The broker's state.
 #[derive(Debug, Default)]
 pub(crate) struct State {
-    topics: BTreeMap<String, Vec<Log>>,
+    pub(crate) topics: BTreeMap<String, Vec<Log>>,
+    /// Whether a Produce request has arrived in a renewed SASL session.
+    pub(crate) has_renewed_producer: bool,
     /// The configs of every topic ever created.
     pub(crate) configs: Vec<BTreeMap<String, String>>,
 }
@@ -77,12 +79,15 @@ impl Stub {
 
     fn serve(&self, mut stream: TcpStream) -> Result<()> {
         stream.set_nodelay(true)?;
+        let mut sessions = 0;
         loop {
             let mut prefix = [0; frame::PREFIX_LEN];
             stream.read_exact(&mut prefix)?;
             let mut body = vec![0; frame::request_length(prefix, 1 << 24)?];
             stream.read_exact(&mut body)?;
             let (header, body) = RequestHeader::decode(Bytes::from(body))?;
+            sessions += usize::from(header.api_key == ApiKey::SaslHandshake);
+            self.state().has_renewed_producer |= sessions > 1 && header.api_key == ApiKey::Produce;
             for part in self.handle(&header, body)? {
                 stream.write_all(&part)?;
             }
@@ -99,6 +104,10 @@ impl Stub {
                     max_version: version,
                 };
                 reply(header, &ApiVersionsResponse { api_keys: APIS.map(api).to_vec(), ..Default::default() })
+            }
+            ApiKey::SaslHandshake => reply(header, &SaslHandshakeResponse::default()),
+            ApiKey::SaslAuthenticate => {
+                reply(header, &SaslAuthenticateResponse { session_lifetime_ms: 2_000, ..Default::default() })
             }
             ApiKey::Metadata => reply(header, &self.metadata(&MetadataRequest::from_bytes(body, version)?)),
             ApiKey::CreateTopics => reply(header, &self.create(&CreateTopicsRequest::from_bytes(body, version)?)),

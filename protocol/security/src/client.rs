@@ -1,6 +1,7 @@
 //! A client's security settings: Kafka's `security.protocol` with its `ssl.*` and `sasl.*` properties.
 
 mod authenticate;
+mod session;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -9,6 +10,8 @@ use std::sync::Arc;
 pub use authenticate::RequestChannel;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
+#[doc(hidden)]
+pub use session::Renewal;
 
 use crate::sasl::{ClientCredentials, SaslError};
 use crate::tls::{ClientTls, TlsError};

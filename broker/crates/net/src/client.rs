@@ -9,8 +9,8 @@ use futures_util::future::BoxFuture;
 use goatq_protocol::client::{ClientCodec, ResponseError, response_length};
 use goatq_protocol::frame::PREFIX_LEN;
 use goatq_protocol::wire::{EncodeError, Request};
-use goatq_security::client::{ClientSecurity, RequestChannel};
-use tokio::time::{Instant, timeout};
+use goatq_security::client::{ClientSecurity, Renewal, RequestChannel};
+use tokio::time::timeout;
 
 use super::transport::{SaslSession, Stream};
 
@@ -18,8 +18,6 @@ use super::transport::{SaslSession, Stream};
 const INITIAL_BUFFER_BYTES: usize = 20 << 10;
 /// How much a length prefix alone may allocate. A fetch response of the default size fits, so it is never copied.
 const MAX_PREALLOCATED_BYTES: usize = 16 << 20;
-/// The share of a SASL session's lifetime after which the client authenticates again.
-const RENEWAL_POINT: f64 = 0.8;
 
 /// Why a request got no valid response.
 #[derive(Debug, thiserror::Error)]
@@ -46,13 +44,14 @@ pub struct Client {
 impl Client {
     /// Sends a request and waits for its response. The connection is unusable after an error or cancellation.
     pub async fn call<R: Request>(&mut self, request: &R, version: i16) -> Result<R::Response, ClientError> {
-        self.renew_session().await?;
-        self.exchange(request, version).await
+        let chunks = self.codec.encode(request, version)?;
+        let frame = self.call_encoded(chunks).await?;
+        Ok(self.codec.decode(frame, version)?)
     }
 
     async fn renew_session(&mut self) -> io::Result<()> {
-        if let Some(session) = self.stream.sasl_session.take_if(|session| session.renew_at <= Instant::now()) {
-            self.authenticate(&session.security, &session.host).await?;
+        if let Some(session) = self.stream.sasl_session.take_if(|session| session.renewal.is_due()) {
+            self.authenticate(&session.security, &session.host, Some(session.renewal)).await?;
         }
         Ok(())
     }
@@ -62,23 +61,16 @@ impl Client {
         &'a mut self,
         security: &'a Arc<ClientSecurity>,
         host: &'a str,
+        previous: Option<Renewal>,
     ) -> BoxFuture<'a, io::Result<()>> {
         Box::pin(async move {
-            let started = Instant::now();
-            let lifetime = security.authenticate(self, host).await?;
-            let renew_at = lifetime.and_then(|lifetime| started.checked_add(lifetime.mul_f64(RENEWAL_POINT)));
-            self.stream.sasl_session = renew_at.map(|renew_at| {
-                Box::new(SaslSession { security: Arc::clone(security), host: host.to_owned(), renew_at })
+            let mut channel = SaslChannel { client: self, codec: ClientCodec::new("goatq") };
+            let renewal = security.open_session(&mut channel, host, previous).await?;
+            self.stream.sasl_session = renewal.map(|renewal| {
+                Box::new(SaslSession { security: Arc::clone(security), host: host.to_owned(), renewal })
             });
             Ok(())
         })
-    }
-
-    async fn exchange<R: Request>(&mut self, request: &R, version: i16) -> Result<R::Response, ClientError> {
-        let chunks = self.codec.encode(request, version)?;
-        self.write_frame(chunks).await?;
-        let frame = self.read_frame().await?;
-        Ok(self.codec.decode(frame, version)?)
     }
 
     /// Like [`Client::call`], for an encoded request. Returns the response frame without its length prefix.
@@ -147,11 +139,19 @@ impl Client {
     }
 }
 
-impl RequestChannel for Client {
+/// Numbers the SASL requests separately, because a request that the client's codec has encoded may wait for them.
+struct SaslChannel<'a> {
+    client: &'a mut Client,
+    codec: ClientCodec,
+}
+
+impl RequestChannel for SaslChannel<'_> {
     async fn round_trip<R: Request + Sync>(&mut self, request: &R, version: i16) -> io::Result<R::Response> {
-        self.exchange(request, version).await.map_err(|error| match error {
+        self.client.write_frame(self.codec.encode(request, version).map_err(io::Error::other)?).await?;
+        let frame = self.client.read_frame().await.map_err(|error| match error {
             ClientError::Io(error) => error,
             error => io::Error::other(error),
-        })
+        })?;
+        self.codec.decode(frame, version).map_err(io::Error::other)
     }
 }

@@ -28,7 +28,7 @@ pub async fn secure(stream: Stream, host: &str, security: &Arc<ClientSecurity>) 
         let codec = ClientCodec::new("goatq");
         let mut client =
             Client { stream, codec, read_timeout: HANDSHAKE_TIMEOUT, max_response_bytes: MAX_RESPONSE_BYTES };
-        client.authenticate(security, host).await?;
+        client.authenticate(security, host, None).await?;
         Ok(client.stream)
     };
     let secured = tokio::time::timeout(HANDSHAKE_TIMEOUT, handshakes).await;

@@ -97,7 +97,7 @@ pub struct Stream {
 pub struct SaslSession {
     pub security: Arc<goatq_security::client::ClientSecurity>,
     pub host: String,
-    pub renew_at: tokio::time::Instant,
+    pub renewal: goatq_security::client::Renewal,
 }
 
 #[derive(Debug)]

@@ -307,11 +307,13 @@ impl Lane {
         first: Outgoing,
         backoff: &mut ExponentialBackoff,
     ) -> (Option<Outgoing>, Option<String>) {
-        let renew_at = stream.sasl_session.as_ref().map(|session| session.renew_at);
+        let renewal = stream.sasl_session.as_ref().map(|session| session.renewal);
         let (read, write) = stream.split();
         let mut pipeline = Pipeline { read, write, out: VecDeque::new(), in_flight: VecDeque::new(), next_id: 1 };
         let mut received = BytesMut::new();
-        let mut next = Some(first);
+        // Even if the session is due for renewal: after slow handshakes, the next one would be too.
+        pipeline.push(first, self.shared.overdue);
+        let mut next: Option<Outgoing> = None;
         let reason = loop {
             if let Some(outgoing) = next.take() {
                 // A new quorum learns its voters' directory ids while calls are in flight.
@@ -324,7 +326,7 @@ impl Lane {
                 if is_call && is_abandoned(&pipeline.in_flight, self.shared.overdue) {
                     return (Some(outgoing), None);
                 }
-                if renew_at.is_none_or(|at| Instant::now() < at) {
+                if renewal.is_none_or(|renewal| !renewal.is_due()) {
                     pipeline.push(outgoing, self.shared.overdue);
                 } else if pipeline.in_flight.is_empty() {
                     return (Some(outgoing), None);
