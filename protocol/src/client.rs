@@ -122,4 +122,13 @@ mod tests {
         let stale = codec.decode::<HeartbeatResponse>(frame, 0);
         assert!(matches!(stale, Err(ResponseError::Correlation { expected: 2, actual: 1 })));
     }
+
+    #[test]
+    fn correlation_ids_wrap_to_zero() {
+        let mut codec = ClientCodec { correlation_id: i32::MAX - 1, ..ClientCodec::new("test") };
+        for expected in [i32::MAX, 0, 1] {
+            codec.encode(&HeartbeatRequest::default(), 0).unwrap();
+            assert_eq!(codec.correlation_id(), expected);
+        }
+    }
 }

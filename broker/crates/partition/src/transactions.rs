@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use goatq_protocol::record::control::EndTxnMarker;
-use goatq_protocol::record::{BatchHeader, NO_SEQUENCE};
+use goatq_protocol::record::{BatchHeader, NO_SEQUENCE, add_sequence};
 use goatq_storage::error::AppendError as LogAppendError;
 use goatq_storage::producer_account::ProducerAccount;
 use goatq_storage::transaction::{ProducerEpoch, TxnEnd, VerificationGuard};
@@ -17,7 +17,7 @@ use crate::{AppendError, Appended, InternalAppendError, Partition};
 #[derive(Debug)]
 struct VerificationState {
     guard: VerificationGuard,
-    /// The lowest first sequence that the producer has attempted.
+    /// The earliest first sequence that the producer has attempted.
     sequence: i32,
     /// The time of its last attempt.
     active_secs: u64,
@@ -36,7 +36,10 @@ pub(crate) struct VerificationGuards {
 impl VerificationGuards {
     fn admit(&mut self, producer: ProducerEpoch, sequence: i32, memory: &ProducerMemory) -> VerificationGuard {
         if let Some(known) = self.by_producer.get_mut(&(producer.id, producer.epoch)) {
-            known.sequence = known.sequence.min(sequence);
+            // Sequences wrap, so the half of them that ends at the known one counts as earlier.
+            if add_sequence(known.sequence, sequence.wrapping_neg()) < i32::MAX / 2 {
+                known.sequence = sequence;
+            }
             known.active_secs = memory.now_secs();
             return known.guard;
         }
@@ -122,8 +125,8 @@ impl Partition {
         let first = guard.and_then(|guard| self.verification_guards.lock().first_sequence(producer, guard));
         match first.ok_or(AppendError::NotInTransaction { producer, sequence: got })? {
             // An earlier batch was refused and will be retried. The log checks the sequence of a producer it knows;
-            // there the lowest sequence seen may be that of a delayed duplicate.
-            expected if known.is_none() && got > expected => {
+            // there the earliest sequence seen may be that of a delayed duplicate.
+            expected if known.is_none() && got >= 0 && got != expected => {
                 let producer_id = producer.id;
                 let epoch = producer.epoch;
                 Err(LogAppendError::OutOfOrderSequence { producer_id, epoch, got, expected }.into())
@@ -213,5 +216,16 @@ mod tests {
         memory.tick(301);
         guards.expire(&memory);
         assert!(guards.by_producer.is_empty() && guards.by_age.is_empty());
+    }
+
+    #[test]
+    fn the_earliest_sequence_may_precede_a_wrap() {
+        let memory = ProducerMemory::with_room_for_notes(MAX_GUARDS);
+        for [first, second] in [[i32::MAX - 1, 3], [3, i32::MAX - 1]] {
+            let mut guards = VerificationGuards::default();
+            guards.admit(SEVEN, first, &memory);
+            let guard = guards.admit(SEVEN, second, &memory);
+            assert_eq!(guards.first_sequence(SEVEN, guard), Some(i32::MAX - 1));
+        }
     }
 }

@@ -242,4 +242,19 @@ mod tests {
         assert_eq!(open(&mut sessions, "a", FIRST, 0..100_000), Ok(MAX_PARTITIONS));
         assert_eq!(open(&mut sessions, "a", 1, [100_000]), Err(SessionError::TooManyPartitions));
     }
+
+    #[test]
+    fn a_session_continues_at_epoch_one_after_the_highest() {
+        let mut sessions = Sessions::new(2, Pool::unlimited(Resource::Queues));
+        for member in ["fetches", "acknowledges"] {
+            open(&mut sessions, member, FIRST, [0]).unwrap();
+        }
+        sessions.all.values_mut().for_each(|session| session.epoch = i32::MAX);
+        assert_eq!(open(&mut sessions, "fetches", i32::MAX, []), Ok(1));
+        assert_eq!(sessions.touch(&"g".into(), &"acknowledges".into(), i32::MAX), Ok(()));
+        for member in ["fetches", "acknowledges"] {
+            assert_eq!(open(&mut sessions, member, i32::MAX, []), Err(SessionError::InvalidEpoch));
+            assert_eq!(open(&mut sessions, member, 1, []), Ok(1));
+        }
+    }
 }
