@@ -83,6 +83,20 @@ pub struct AclFilter {
     pub(crate) permission: Option<Permission>,
 }
 
+impl AclFilter {
+    pub(crate) fn request(&self) -> DescribeAclsRequest {
+        DescribeAclsRequest {
+            resource_type_filter: self.resource_type.map_or(ANY, |value| value as i8),
+            resource_name_filter: self.resource_name.clone().map(Into::into),
+            pattern_type_filter: self.pattern_type.map_or(ANY, |value| value as i8),
+            principal_filter: self.principal.clone().map(Into::into),
+            host_filter: self.host.clone().map(Into::into),
+            operation: self.operation.map_or(ANY, |value| value as i8),
+            permission_type: self.permission.map_or(ANY, |value| value as i8),
+        }
+    }
+}
+
 impl Acl {
     fn new(resource: &DescribeAclsResource, acl: &AclDescription) -> Option<Self> {
         Some(Self {
@@ -124,15 +138,7 @@ impl Acl {
 impl Admin {
     /// Lists ACLs, sorted by principal.
     pub async fn acls(&self, filter: &AclFilter) -> Result<Vec<Acl>> {
-        let request = DescribeAclsRequest {
-            resource_type_filter: filter.resource_type.map_or(ANY, |value| value as i8),
-            resource_name_filter: filter.resource_name.clone().map(Into::into),
-            pattern_type_filter: filter.pattern_type.map_or(ANY, |value| value as i8),
-            principal_filter: filter.principal.clone().map(Into::into),
-            host_filter: filter.host.clone().map(Into::into),
-            operation: filter.operation.map_or(ANY, |value| value as i8),
-            permission_type: filter.permission.map_or(ANY, |value| value as i8),
-        };
+        let request = filter.request();
         self.call(Target::Any, &request, 3, |response| {
             check(response.error_code, response.error_message.as_deref())?;
             let acls = response.resources.iter().flat_map(|on| on.acls.iter().map(move |acl| Acl::new(on, acl)));

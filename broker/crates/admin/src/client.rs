@@ -10,6 +10,7 @@ use bytestring::ByteString;
 use futures_util::future::{BoxFuture, join_all, select_ok};
 use goatq_net::client::{Client, ClientError};
 use goatq_net::pool::{ConnectionPool, Resend};
+use goatq_protocol::ApiKey;
 use goatq_protocol::client::ClientCodec;
 use goatq_protocol::wire::Request;
 use goatq_runtime::backoff::ExponentialBackoff;
@@ -100,6 +101,8 @@ pub struct Admin {
     pool: ConnectionPool<Target, Box<dyn Connection>>,
     /// See [`Self::look_up`].
     hedges: bool,
+    /// See [`Self::portable`].
+    pub(crate) is_portable: bool,
 }
 
 impl Admin {
@@ -107,12 +110,28 @@ impl Admin {
     pub fn new(connector: Arc<dyn Connector>, client_id: &str, retry_for: Duration) -> Self {
         let (brokers, preferred) = Default::default();
         let pool = ConnectionPool::new(MAX_IDLE_PER_BROKER);
-        Self { connector, client_id: client_id.into(), retry_for, brokers, preferred, pool, hedges: false }
+        Self {
+            connector,
+            client_id: client_id.into(),
+            retry_for,
+            brokers,
+            preferred,
+            pool,
+            hedges: false,
+            is_portable: false,
+        }
     }
 
     /// Returns a client of the same cluster with connections of its own, whose look-ups a frozen broker delays only once.
     pub(crate) fn for_worker(&self) -> Self {
         Self { hedges: true, ..Self::new(self.connector.clone(), &self.client_id, self.retry_for) }
+    }
+
+    /// Returns a client of the same cluster that reads topics, records and ACLs, and lists groups, in versions that
+    /// every Kafka from 2.1 on serves. It learns neither topic ids, group types nor fenced brokers.
+    #[doc(hidden)]
+    pub fn portable(&self) -> Self {
+        Self { is_portable: true, ..Self::new(self.connector.clone(), &self.client_id, self.retry_for) }
     }
 
     /// Sends a request that any broker answers from its metadata. If a worker's broker is slow, the worker also asks
@@ -141,6 +160,7 @@ impl Admin {
 
     /// Sends a request once. The caller checks the error codes in the response.
     pub async fn send<R: Request>(&self, target: Target, request: &R, version: i16) -> Result<R::Response> {
+        let version = if self.is_portable { version.min(portable_version(R::KEY)) } else { version };
         let mut codec = ClientCodec::new(self.client_id.clone());
         let invalid = |error| AdminError::new(ErrorKind::Invalid, format!("invalid {} request: {error}", R::KEY));
         let frame = self.exchange(target, codec.encode(request, version).map_err(invalid)?).await?;
@@ -268,6 +288,18 @@ impl Admin {
         }
         let broker = self.brokers.lock().get(&id).cloned();
         broker.ok_or_else(|| AdminError::new(ErrorKind::NotFound, format!("broker {id} is not registered")))
+    }
+}
+
+/// Returns the newest version that a [portable](Admin::portable) client sends.
+fn portable_version(key: ApiKey) -> i16 {
+    match key {
+        ApiKey::Fetch => 10,
+        ApiKey::Metadata => 7,
+        ApiKey::ListOffsets => 4,
+        ApiKey::ListGroups | ApiKey::DescribeConfigs => 2,
+        ApiKey::DescribeAcls => 1,
+        _ => i16::MAX,
     }
 }
 

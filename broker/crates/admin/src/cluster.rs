@@ -12,6 +12,7 @@ use goatq_protocol::message::describe_log_dirs::DescribeLogDirsResult;
 use goatq_protocol::message::describe_quorum::{
     DescribeQuorumPartition, DescribeQuorumReplica, DescribeQuorumRequestPartition, DescribeQuorumRequestTopic,
 };
+use goatq_protocol::message::metadata::{MetadataRequest, MetadataResponseBroker};
 use goatq_protocol::message::{
     AddRaftVoterRequest, AlterPartitionReassignmentsRequest, DescribeClusterRequest, DescribeLogDirsRequest,
     DescribeQuorumRequest, DescribeQuorumResponse, ListPartitionReassignmentsRequest, RemoveRaftVoterRequest,
@@ -98,6 +99,18 @@ fn uuid_text<S: Serializer>(id: &Uuid, serializer: S) -> Result<S::Ok, S::Error>
     serializer.collect_str(id)
 }
 
+impl Broker {
+    pub(crate) fn listed(broker: &MetadataResponseBroker) -> Self {
+        Self {
+            id: broker.node_id,
+            host: broker.host.to_string(),
+            port: broker.port.try_into().unwrap_or(0),
+            rack: broker.rack.as_deref().map(str::to_owned),
+            fenced: false,
+        }
+    }
+}
+
 impl Cluster {
     /// Returns the ids of the unfenced brokers.
     pub fn live_brokers(&self) -> Vec<i32> {
@@ -157,6 +170,21 @@ impl Admin {
 
     /// Like [`Admin::cluster`], without retries.
     pub async fn try_cluster(&self) -> Result<Cluster> {
+        let mut cluster =
+            if self.is_portable { self.cluster_in_metadata().await? } else { self.described_cluster().await? };
+        cluster.brokers.sort_by_key(|broker| broker.id);
+        self.remember_brokers(cluster.brokers.iter().cloned());
+        Ok(cluster)
+    }
+
+    async fn cluster_in_metadata(&self) -> Result<Cluster> {
+        let request = MetadataRequest { topics: Some(Vec::new()), ..Default::default() };
+        let response = self.send(Target::Any, &request, 12).await?;
+        let id = response.cluster_id.unwrap_or_default().to_string();
+        Ok(Cluster { id, brokers: response.brokers.iter().map(Broker::listed).collect() })
+    }
+
+    async fn described_cluster(&self) -> Result<Cluster> {
         let request = DescribeClusterRequest { include_fenced_brokers: true, ..Default::default() };
         let response = self.send(Target::Any, &request, 2).await?;
         check(response.error_code, response.error_message.as_deref())?;
@@ -167,10 +195,7 @@ impl Admin {
             rack: broker.rack.as_deref().map(str::to_owned),
             fenced: broker.is_fenced,
         });
-        let mut brokers: Vec<_> = brokers.collect();
-        brokers.sort_by_key(|broker| broker.id);
-        self.remember_brokers(brokers.iter().cloned());
-        Ok(Cluster { id: response.cluster_id.to_string(), brokers })
+        Ok(Cluster { id: response.cluster_id.to_string(), brokers: brokers.collect() })
     }
 
     /// Describes the quorum. One broker may be cut off from it, so only all of them together can deny a majority.

@@ -1,6 +1,7 @@
 //! The cluster's format level (docs/operate/upgrades.md).
 
 use goatq_controller::format::{BASE_FORMAT_LEVEL, FORMAT_FEATURE};
+use goatq_protocol::ApiKey;
 use goatq_protocol::message::update_features::FeatureUpdateKey;
 use goatq_protocol::message::{ApiVersionsRequest, UpdateFeaturesRequest};
 
@@ -25,6 +26,14 @@ impl Admin {
             Ok((current, supported.map(|feature| feature.max_version)))
         })
         .await
+    }
+
+    /// Tells goatQ from Kafka by its format feature. Kafka before 2.4 lacks the version of ApiVersions with features.
+    pub(crate) async fn is_goatq(&self) -> Result<bool> {
+        let request = ApiVersionsRequest::default();
+        let apis = self.call(Target::Any, &request, 0, |it| check(it.error_code, None).map(|()| it.api_keys)).await?;
+        let has_features = apis.iter().any(|api| api.api_key == ApiKey::ApiVersions.code() && api.max_version >= 3);
+        Ok(has_features && self.format_levels().await?.1.is_some())
     }
 
     pub async fn raise_format_level(&self, level: i16, validate_only: bool) -> Result<()> {

@@ -52,7 +52,7 @@ impl Offsets {
     }
 }
 
-fn request(topics: BTreeMap<&str, Vec<i32>>, timestamp: i64, read_committed: bool) -> ListOffsetsRequest {
+pub(crate) fn request(topics: BTreeMap<&str, Vec<i32>>, timestamp: i64, read_committed: bool) -> ListOffsetsRequest {
     let partition = |partition_index| ListOffsetsPartition { partition_index, timestamp, ..Default::default() };
     let topics = topics.into_iter().map(|(name, indexes)| ListOffsetsTopic {
         name: name.into(),

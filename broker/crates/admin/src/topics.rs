@@ -170,13 +170,7 @@ impl Admin {
         let topics = names.map(|names| names.iter().map(named).collect());
         let request = MetadataRequest { topics, allow_auto_topic_creation: auto_create, ..Default::default() };
         let mut response = self.look_up(&request, 12).await?;
-        self.remember_brokers(response.brokers.iter().map(|broker| Broker {
-            id: broker.node_id,
-            host: broker.host.to_string(),
-            port: broker.port.try_into().unwrap_or(0),
-            rack: broker.rack.as_deref().map(str::to_owned),
-            fenced: false,
-        }));
+        self.remember_brokers(response.brokers.iter().map(Broker::listed));
         response.topics.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(response.topics.into_iter().map(Topic::new).collect())
     }

@@ -52,7 +52,7 @@ pub enum ClusterCommand {
     AcknowledgeLoss(acknowledge::AcknowledgeLoss),
     /// Keep one broker's version of a partition wherever its replicas differ with no majority.
     PickReplica(verify::PickReplica),
-    /// Compare records, offsets, queues, schemas and access with another cluster or a backup. Exits with 7 if they differ.
+    /// Compare records, offsets, configs and access with Kafka, another cluster or a backup. Exits with 7 if they differ.
     Compare(Box<super::backup::compare::Compare>),
     /// Wait until the cluster is ready, for five minutes unless --wait says otherwise.
     Wait {
@@ -147,7 +147,7 @@ pub fn run(command: &ClusterCommand) -> anyhow::Result<ExitCode> {
         Command::SkipLost(command) => command.args.run(async |admin| command.run(admin).await),
         Command::AcknowledgeLoss(command) => command.args.run(async |admin| command.run(admin).await),
         Command::PickReplica(command) => command.args.run(async |admin| command.run(admin).await),
-        Command::Compare(command) => command.args.run(async |admin| command.run(admin).await),
+        Command::Compare(command) => command.args.accepting_old_kafka().run(async |admin| command.run(admin).await),
         Command::Wait { brokers, healthy, args } => {
             let mut args = args.clone();
             args.wait.get_or_insert(DEFAULT_WAIT);

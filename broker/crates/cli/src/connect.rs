@@ -17,7 +17,7 @@ use goatq_net::client::{Client, ClientError};
 use goatq_net::dialer;
 use goatq_net::transport::Transport;
 use goatq_protocol::client::{ClientCodec, ResponseError};
-use goatq_protocol::message::DescribeClusterRequest;
+use goatq_protocol::message::{DescribeClusterRequest, MetadataRequest};
 use goatq_security::client::ClientSecurity;
 use goatq_security::{Properties, properties, providers};
 use serde::Serialize;
@@ -71,6 +71,9 @@ pub struct ClientArgs {
     /// Set when the command connects. The client properties may be in a pipe, which can be read only once.
     #[arg(skip)]
     target: Arc<OnceLock<Target>>,
+    /// Whether the cluster may be a Kafka that lacks DescribeCluster.
+    #[arg(skip)]
+    accepts_old_kafka: bool,
 }
 
 /// Moves the flags of [`ClientArgs`] behind the subcommand, so that `goatq -b HOST topic list` works, as in an alias.
@@ -151,6 +154,11 @@ impl ClientArgs {
     /// Returns the arguments for a second cluster, which gets none of this one's credentials.
     pub(crate) fn for_other_cluster(&self, bootstrap_server: Option<String>, command_config: Option<PathBuf>) -> Self {
         Self { bootstrap_server, command_config, wait: self.wait, ..Self::default() }
+    }
+
+    /// Returns the same arguments for a command that also works with Kafka from 2.1 on.
+    pub(crate) fn accepting_old_kafka(&self) -> Self {
+        Self { accepts_old_kafka: true, ..self.clone() }
     }
 
     /// Connects and runs a command. Prints its error, and returns the exit code for the kind of error.
@@ -246,10 +254,12 @@ impl ClientArgs {
         let client_id = properties.get("client.id").map_or(CLIENT_ID, String::as_str);
         let servers = self.bootstrap_server.as_ref().or(properties.get(SERVERS));
         let servers = parse::addresses(servers.map_or(DEFAULT_SERVER, String::as_str)).map_err(exit::Usage)?;
-        let admin = Admin::new(Arc::new(TcpConnector { servers, security }), client_id, self.retry());
+        let connector = TcpConnector { servers, security, accepts_old_kafka: self.accepts_old_kafka };
+        let admin = Admin::new(Arc::new(connector), client_id, self.retry());
+        let portable = self.accepts_old_kafka.then(|| admin.portable());
         let (deadline, mut progress) = (Instant::now() + self.wait.unwrap_or_default(), Progress::new());
         loop {
-            let Err(error) = admin.try_cluster().await else { return Ok(admin) };
+            let Err(error) = portable.as_ref().unwrap_or(&admin).try_cluster().await else { return Ok(admin) };
             if Instant::now() >= deadline {
                 let hint =
                     "Name a running broker with -b HOST:PORT. A listener with TLS or SASL needs --command-config";
@@ -355,6 +365,7 @@ struct TcpConnector {
     /// The bootstrap brokers.
     servers: Vec<(String, u16)>,
     security: Arc<ClientSecurity>,
+    accepts_old_kafka: bool,
 }
 
 impl TcpConnector {
@@ -372,7 +383,10 @@ impl TcpConnector {
         let codec = ClientCodec::new(CLIENT_ID);
         let mut client =
             Client { stream, codec, read_timeout: CONNECT_TIMEOUT, max_response_bytes: MAX_RESPONSE_BYTES };
-        if probe {
+        if probe && self.accepts_old_kafka {
+            let request = MetadataRequest { topics: Some(Vec::new()), ..Default::default() };
+            client.call(&request, 7).await.map_err(explain_probe)?;
+        } else if probe {
             client.call(&DescribeClusterRequest::default(), 0).await.map_err(explain_probe)?;
         }
         client.read_timeout = READ_TIMEOUT;

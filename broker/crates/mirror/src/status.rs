@@ -10,7 +10,8 @@ use goatq_controller::record::{MirrorRecord, MirrorTopicRecord};
 use goatq_partition::Partition;
 use goatq_protocol::Uuid;
 use goatq_rpc::mirror::{
-    BrokerReport, EndOffsets, MirrorCall, MirrorError, MirrorState, MirrorStatus, PartitionReport, PartitionStatus,
+    BrokerReport, EndOffsets, MirrorCall, MirrorError, MirrorSelection, MirrorState, MirrorStatus, PartitionReport,
+    PartitionStatus,
 };
 use tokio::time::timeout;
 
@@ -113,6 +114,12 @@ impl Mirrors {
             lag: report.lag().saturating_add(self.absent_partitions(mirror)),
             problems: report.problems,
             notes: report.notes,
+            selection: MirrorSelection {
+                topics: mirror.topics.clone(),
+                excluded_topics: mirror.excluded_topics.clone(),
+                groups: mirror.groups.clone(),
+                acls: mirror.acls,
+            },
             partitions: report.partitions.into_iter().map(|report| report.status).collect(),
         }
     }

@@ -19,6 +19,7 @@ use goatq_protocol::message::describe_configs::{
     DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResult,
 };
 use goatq_protocol::message::metadata::MetadataResponseTopic;
+pub(crate) use goatq_rpc::mirror::INHERITED_KEYS;
 use goatq_rpc::mirror::MirrorError;
 use goatq_runtime::re2::Pattern;
 
@@ -31,21 +32,6 @@ use super::{Mirrors, reverse};
 pub(crate) const TOPICS_PER_REQUEST: usize = 100;
 /// The `config_source` of a value that is set on the topic.
 const TOPIC_OVERRIDE: i8 = 1;
-/// Configs that decide which records a topic accepts and keeps. If the source's default differs from this cluster's,
-/// the mirror [pins](super::defaults) it on the topic.
-pub(crate) const INHERITED_KEYS: [&str; 11] = [
-    "cleanup.policy",
-    "compression.type",
-    "delete.retention.ms",
-    "max.compaction.lag.ms",
-    "max.message.bytes",
-    "message.timestamp.after.max.ms",
-    "message.timestamp.before.max.ms",
-    "message.timestamp.type",
-    "min.compaction.lag.ms",
-    "retention.bytes",
-    "retention.ms",
-];
 
 /// What makes the local topics match the source's.
 #[derive(Default)]

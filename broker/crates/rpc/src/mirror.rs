@@ -23,6 +23,21 @@ pub const COPY_PROPERTY: &str = "goatq.copy";
 pub const PIN_PROPERTY: &str = "goatq.pin.defaults";
 /// The message for a call that a broker cannot parse, as when it is of an earlier release.
 pub const UNKNOWN_CALL: &str = "Invalid mirror request. Use the goatq command of the broker's release.";
+/// Configs that decide which records a topic accepts and keeps. If the source's default differs from this cluster's,
+/// the mirror pins it on the topic.
+pub const INHERITED_KEYS: [&str; 11] = [
+    "cleanup.policy",
+    "compression.type",
+    "delete.retention.ms",
+    "max.compaction.lag.ms",
+    "max.message.bytes",
+    "message.timestamp.after.max.ms",
+    "message.timestamp.before.max.ms",
+    "message.timestamp.type",
+    "min.compaction.lag.ms",
+    "retention.bytes",
+    "retention.ms",
+];
 
 /// A [`MirrorCall`] as JSON. It may hold credentials, so it has no `Debug`.
 #[derive(Clone, Message)]
@@ -311,7 +326,30 @@ pub struct MirrorStatus {
     /// Where this cluster's ACLs and settings differ from the source's on purpose.
     #[serde(default)]
     pub notes: Vec<String>,
+    #[serde(default, skip_serializing_if = "MirrorSelection::is_everything")]
+    pub selection: MirrorSelection,
     pub partitions: Vec<PartitionStatus>,
+}
+
+/// What a mirror copies, as patterns. Releases up to 0.6 do not report it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MirrorSelection {
+    pub topics: ByteString,
+    pub excluded_topics: ByteString,
+    pub groups: ByteString,
+    pub acls: bool,
+}
+
+impl Default for MirrorSelection {
+    fn default() -> Self {
+        Self { topics: ".*".into(), excluded_topics: ByteString::new(), groups: ".*".into(), acls: true }
+    }
+}
+
+impl MirrorSelection {
+    fn is_everything(&self) -> bool {
+        *self == Self::default()
+    }
 }
 
 impl MirrorStatus {

@@ -1,7 +1,10 @@
-//! Compares a cluster with another or with a backup. Both sides are read into the form of a manifest.
+//! Compares a cluster with another or with a backup. Both sides are read into the form of a manifest, unless
+//! one is [Apache Kafka](kafka).
 
 mod content;
 mod expected;
+mod kafka;
+mod log;
 mod side;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,6 +19,7 @@ use serde::Serialize;
 use super::manifest::TopicCopy;
 use super::{Meter, Selection};
 use crate::Result;
+pub use kafka::compare_with_kafka;
 pub use side::Side;
 
 /// Values by the name of an item.
@@ -36,6 +40,18 @@ pub struct Comparison {
     pub differences: Vec<Difference>,
     /// Where a correct copy differs too.
     pub expected: Vec<Difference>,
+    /// The items that were left out in whole or in part, by the reason.
+    pub skipped: BTreeMap<&'static str, BTreeSet<String>>,
+    /// The offsets that a mirror of Kafka had yet to copy.
+    pub lag: i64,
+    /// That mirror's problems.
+    pub warnings: Vec<String>,
+}
+
+impl Comparison {
+    fn skip(&mut self, reason: &'static str, item: String) {
+        self.skipped.entry(reason).or_default().insert(item);
+    }
 }
 
 #[derive(Debug, Serialize)]
@@ -130,9 +146,12 @@ fn settings(side: &Side<'_>, kind: StateKind, selection: &Selection) -> Items {
     items
 }
 
+fn kind_of(topic: &str) -> StateKind {
+    if topic == schemas::TOPIC { StateKind::Schemas } else { StateKind::Records }
+}
+
 /// Reads each log once, for its records and for the unfinished ones of its share groups.
 async fn read_logs(side: &Side<'_>, options: &CompareOptions, meter: &Meter) -> Result<BTreeMap<StateKind, Items>> {
-    let kind_of = |topic: &str| if topic == schemas::TOPIC { StateKind::Schemas } else { StateKind::Records };
     let shared: BTreeSet<_> = side.manifest.share_offsets.values().flat_map(BTreeMap::keys).collect();
     let topics = side.manifest.user_topics().filter(|TopicCopy { description: topic, .. }| {
         options.kinds.contains(&kind_of(&topic.name))

@@ -13,12 +13,15 @@ use crate::connect::ClientArgs;
 use crate::exit::{RISKS_FOUND, usage};
 use crate::table::{Table, count};
 use goatq_admin::Admin;
-use goatq_admin::backup::compare::{CompareOptions, Comparison, Difference, Side, compare};
+use goatq_admin::backup::compare::{CompareOptions, Comparison, Difference, Side, compare, compare_with_kafka};
+
+/// How many skipped items the text names for each reason.
+const MAX_NAMES: usize = 5;
 
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("other").required(true))]
 pub struct Compare {
-    /// Brokers of the other goatQ cluster.
+    /// Brokers of the other cluster. Either cluster may be Apache Kafka.
     #[arg(long, value_name = "HOST:PORT,...", group = "other")]
     with_cluster: Option<String>,
     /// Client properties for the other cluster.
@@ -69,29 +72,47 @@ impl Compare {
             excluded_users: self.exclude_users.clone(),
             parallel: self.parallel,
         };
-        let here = Side::of_cluster(admin, &options).await?;
-        let (repository, other);
-        let there = if let Some(location) = self.with_backup.clone() {
-            let store = StoreArgs { location, store_option: self.store_option.clone(), parallel: self.parallel };
-            let source = SourceArgs { store, cluster_id: self.cluster_id.clone() };
-            repository = source.repository(&self.args, self.backup.as_deref()).await?;
-            Side::of_backup(&repository, self.backup.as_deref(), &options).await.context("--with-backup")?
-        } else {
-            let args = self.args.for_other_cluster(self.with_cluster.clone(), self.with_config.clone());
-            other = args.connect().await.context("--with-cluster and --with-config")?;
-            if other.cluster().await?.id == admin.cluster().await?.id {
-                return Err(usage("--with-cluster has this cluster's id; name another cluster"));
-            }
-            Side::of_cluster(&other, &options).await.context("--with-cluster")?
+        let comparison = match self.with_backup.clone() {
+            Some(location) => Box::pin(self.compare_backup(admin, location, &options)).await?,
+            None => Box::pin(self.compare_cluster(admin, &options)).await?,
         };
-        let comparison =
-            with_progress("comparing", async |meter| Box::pin(compare(&here, &there, &options, meter)).await).await?;
         self.args.print(&comparison, || text(&comparison))?;
         Ok(if comparison.differences.is_empty() { ExitCode::SUCCESS } else { RISKS_FOUND.into() })
     }
+
+    async fn compare_backup(
+        &self,
+        admin: &Admin,
+        location: String,
+        options: &CompareOptions,
+    ) -> anyhow::Result<Comparison> {
+        let here = Side::of_cluster(admin, options).await?;
+        let store = StoreArgs { location, store_option: self.store_option.clone(), parallel: self.parallel };
+        let source = SourceArgs { store, cluster_id: self.cluster_id.clone() };
+        let repository = source.repository(&self.args, self.backup.as_deref()).await?;
+        let there = Side::of_backup(&repository, self.backup.as_deref(), options).await.context("--with-backup")?;
+        Ok(with_progress("comparing", async |meter| Box::pin(compare(&here, &there, options, meter)).await).await?)
+    }
+
+    async fn compare_cluster(&self, admin: &Admin, options: &CompareOptions) -> anyhow::Result<Comparison> {
+        let args = self.args.for_other_cluster(self.with_cluster.clone(), self.with_config.clone());
+        let other = args.accepting_old_kafka().connect().await.context("--with-cluster and --with-config")?;
+        if other.portable().cluster().await?.id == admin.portable().cluster().await?.id {
+            return Err(usage("--with-cluster has this cluster's id; name another cluster"));
+        }
+        with_progress("comparing", async |meter| {
+            if let Some(comparison) = compare_with_kafka(admin, &other, options, meter).await? {
+                return Ok(comparison);
+            }
+            let here = Side::of_cluster(admin, options).await?;
+            let there = Side::of_cluster(&other, options).await.context("--with-cluster")?;
+            anyhow::Ok(Box::pin(compare(&here, &there, options, meter)).await?)
+        })
+        .await
+    }
 }
 
-fn text(Comparison { compared, not_compared, differences, expected }: &Comparison) -> String {
+fn text(Comparison { compared, not_compared, differences, expected, skipped, lag, warnings }: &Comparison) -> String {
     let mut table = Table::new(&["KIND", "ITEM", "HERE", "THERE"]);
     for Difference { kind, item, here, there } in differences {
         table.row(&[kind, item, &here.as_deref().unwrap_or("-"), &there.as_deref().unwrap_or("-")]);
@@ -104,9 +125,16 @@ fn text(Comparison { compared, not_compared, differences, expected }: &Compariso
     let expected = expected.iter().map(|Difference { item, here, there, .. }| {
         format!("{item} is {} here, and {} there", here.as_deref().unwrap_or("-"), there.as_deref().unwrap_or("-"))
     });
-    with_lines(
-        format!("{verdict} Not compared: {}.", not_compared.join(", ")),
-        "Expected",
-        &expected.collect::<Vec<_>>(),
-    )
+    let skipped = skipped.iter().map(|(reason, items)| {
+        let names = items.iter().take(MAX_NAMES).map(String::as_str).collect::<Vec<_>>().join(", ");
+        match items.len().saturating_sub(MAX_NAMES) {
+            0 => format!("{reason}: {names}"),
+            more => format!("{reason}: {names} and {more} more"),
+        }
+    });
+    let lag = (*lag > 0).then(|| format!("{} that the mirror had yet to copy", count(*lag, "offset")));
+    let text = format!("{verdict} Not compared: {}.", not_compared.join(", "));
+    let text = with_lines(text, "Skipped", &lag.into_iter().chain(skipped).collect::<Vec<_>>());
+    let text = with_lines(text, "Expected", &expected.collect::<Vec<_>>());
+    with_lines(text, "Warning", warnings)
 }

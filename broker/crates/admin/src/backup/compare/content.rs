@@ -8,7 +8,7 @@ use std::fmt;
 
 use aws_lc_rs::digest::{Context, SHA256};
 use goatq_protocol::record::control::end_txn_marker;
-use goatq_protocol::record::{Batch, Limits, memory_limit};
+use goatq_protocol::record::{Batch, Limits, RecordView, memory_limit};
 use goatq_rpc::queue_backlog::QueueSnapshot;
 
 use crate::Result;
@@ -55,13 +55,24 @@ pub(super) struct Content {
     open: BTreeMap<i64, Records>,
 }
 
-fn hash<'a>(fields: impl IntoIterator<Item = Option<&'a [u8]>>) -> u128 {
+pub(super) fn hash<'a>(fields: impl IntoIterator<Item = Option<&'a [u8]>>) -> u128 {
     let mut context = Context::new(&SHA256);
     for field in fields {
         context.update(&field.map_or(u64::MAX, |bytes| bytes.len() as u64).to_be_bytes());
         context.update(field.unwrap_or_default());
     }
     context.finish().as_ref().first_chunk().copied().map_or(0, u128::from_be_bytes)
+}
+
+pub(super) fn hash_record(record: &RecordView) -> u128 {
+    let numbers = [record.offset, record.timestamp].map(i64::to_be_bytes);
+    let fields = [Some(numbers.as_flattened()), record.key.as_deref(), record.value.as_deref()];
+    hash(fields.into_iter().chain(record.headers().flat_map(|(name, value)| [Some(name), value])))
+}
+
+/// Returns whether a registry's record holds neither a schema nor a setting.
+pub(super) fn is_noop(record: &RecordView) -> bool {
+    record.key.as_deref().is_some_and(|key| key.starts_with(NOOP_KEY))
 }
 
 impl Content {
@@ -93,13 +104,10 @@ impl Content {
         };
         for record in batch.views(Limits::default(), memory_limit(batch.size())) {
             let record = record.map_err(failed)?;
-            let is_noop = self.is_registry && record.key.as_deref().is_some_and(|key| key.starts_with(NOOP_KEY));
-            if record.offset < self.start || is_noop {
+            if record.offset < self.start || (self.is_registry && is_noop(&record)) {
                 continue;
             }
-            let numbers = [record.offset, record.timestamp].map(i64::to_be_bytes);
-            let fields = [Some(numbers.as_flattened()), record.key.as_deref(), record.value.as_deref()];
-            let whole = hash(fields.into_iter().chain(record.headers().flat_map(|(name, value)| [Some(name), value])));
+            let whole = hash_record(&record);
             if self.is_compacted && record.key.is_some() {
                 let value = record.value.is_some().then_some(whole);
                 records.last.insert(hash([record.key.as_deref()]), (record.offset, value));

@@ -2,18 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
 use goatq_auth::access_keys::AccessKey;
 use goatq_config::schemas;
 use goatq_config::table::is_site_key;
 use goatq_controller::image::ConfigKind;
-use goatq_protocol::Uuid;
-use goatq_protocol::message::fetch::{FetchPartition, FetchRequest, FetchTopic};
-use goatq_protocol::record::{Batch, split};
+use goatq_protocol::record::Batch;
+use goatq_protocol::{ErrorCode, Uuid};
 use goatq_rpc::backup::{BackupCall, ClusterDescription, Site};
 use goatq_rpc::queue_backlog::QueueSnapshot;
 
 use super::content::Content;
+use super::log::{Bound, ClusterLog, Fetched, Log};
 use super::{CompareOptions, Items};
 use crate::backup::calls::Leaders;
 use crate::backup::cut::RestorePoint;
@@ -21,11 +20,9 @@ use crate::backup::group_offsets::committed_by;
 use crate::backup::manifest::{GroupOffsets, Manifest, TopicCopy, holds_offsets};
 use crate::backup::replay::StoredLog;
 use crate::backup::repository::Repository;
-use crate::backup::{Meter, copy, failed, not_found, queue_states, transient};
-use crate::error::check_fetched;
+use crate::backup::{Meter, not_found, queue_states};
 use crate::groups::GroupType;
-use crate::offsets::Position;
-use crate::{Admin, Result, check, single};
+use crate::{Admin, AdminError, Result};
 
 pub struct Side<'a> {
     source: Source<'a>,
@@ -155,14 +152,22 @@ impl<'a> Side<'a> {
                 Ok(content)
             }
             Source::Cluster(admin, leaders) => {
-                let log = single(admin.locate(&[(name.clone(), vec![partition])].into(), Position::End, false).await?)?;
-                let mut content = new_content(log.start);
-                let mut offset = log.start;
-                while offset < log.end {
-                    for batch in split(&fetch(admin, leaders, topic, partition, offset).await?) {
-                        let batch = batch.map_err(failed)?;
-                        offset = batch.header().next_offset();
-                        add(&mut content, &batch)?;
+                let topic_id = topic.description.id;
+                let log = ClusterLog { admin, leaders, topic: name, topic_id, partition, read_committed: false, meter };
+                let mut offset = log.offset(Bound::Start).await?;
+                let end = log.offset(Bound::HighWatermark).await?;
+                let mut content = new_content(offset);
+                while offset < end {
+                    match log.fetch(offset).await? {
+                        Fetched::Batches { batches, next } => {
+                            batches.iter().try_for_each(|batch| content.add(batch))?;
+                            offset = next;
+                        }
+                        Fetched::Deleted { start } => {
+                            let message = format!("its start has moved to offset {start}; run the command again");
+                            return Err(AdminError { message, ..ErrorCode::OffsetOutOfRange.into() });
+                        }
+                        Fetched::Stuck(error) => return Err(error),
                     }
                 }
                 Ok(content)
@@ -182,32 +187,4 @@ fn list_offsets<T>(groups: &GroupOffsets<T>, offset_of: impl Fn(&String, &T) -> 
         }
     }
     items
-}
-
-/// Returns the batches from an offset on, or none if the fetch was throttled.
-async fn fetch(
-    admin: &Admin,
-    leaders: &Leaders<'_>,
-    topic: &TopicCopy,
-    partition: i32,
-    fetch_offset: i64,
-) -> Result<Bytes> {
-    let (name, max_bytes) = (&topic.description.name, copy::FETCH_BYTES);
-    let partitions =
-        vec![FetchPartition { partition, fetch_offset, partition_max_bytes: max_bytes, ..Default::default() }];
-    let topics = vec![FetchTopic { topic_id: topic.description.id, partitions, ..Default::default() }];
-    let request =
-        FetchRequest { max_wait_ms: copy::FETCH_WAIT_MS, min_bytes: 1, max_bytes, topics, ..Default::default() };
-    let attempt = async |leader| {
-        let response = admin.send(leader, &request, copy::FETCH_VERSION).await?;
-        check(response.error_code, None)?;
-        let data = response.responses.into_iter().flat_map(|topic| topic.partitions).next().unwrap_or_default();
-        check_fetched(name, partition, fetch_offset, data.error_code)?;
-        let records = data.records.unwrap_or_default().into_bytes();
-        if records.is_empty() && response.throttle_time_ms == 0 {
-            return Err(transient(format!("it returns nothing at offset {fetch_offset}")));
-        }
-        Ok(records)
-    };
-    leaders.call(name, partition, attempt).await
 }
