@@ -1,7 +1,8 @@
 //! The log of one partition: segments in Kafka's format, their in-memory state, and all operations on them.
 //!
 //! A [`Log`] is shared (`Arc<Log>`) and guards its state with one briefly held lock. The only disk I/O under that lock
-//! is an append's write to the page cache, file creation during a segment roll, and truncation.
+//! is an append's write to the page cache, file creation during a segment roll, truncation, and one directory sync
+//! per 2^30 offsets.
 //!
 //! | Calls | Where they may run |
 //! |---|---|
@@ -10,6 +11,7 @@
 //! | [`Log::open`], [`Log::truncate_to`], [`Log::retain`], [`Log::purge`], [`Log::cleanable`], [`Log::compact`], [`Log::abandon`], [`Log::checkpoint`], [`Log::close`] | on a thread that may block |
 
 mod activity;
+mod anchors;
 pub(crate) mod cleanup;
 mod damage;
 mod derived;

@@ -2,6 +2,7 @@
 //!
 //! - [`format`]: the names of files;
 //! - [`cursor`]: iterates over batches and validates them;
+//! - [`jump`]: tells missing batches from a jump in offsets;
 //! - [`condition`]: what is known to be intact or damaged;
 //! - [`batches`]: reads batches;
 //! - [`writer`]: appends batches and maintains the indexes;
@@ -18,6 +19,7 @@ pub(crate) mod cursor;
 pub(crate) mod exposed;
 pub(crate) mod format;
 pub(crate) mod index;
+pub(crate) mod jump;
 pub(crate) mod locate;
 pub(crate) mod reader;
 pub(crate) mod reindex;

@@ -4,6 +4,9 @@ use std::fmt::Write;
 
 use goatq_protocol::Uuid;
 
+/// The file that holds the log's move count. Absent if the log has never moved.
+pub(crate) const MOVES_FILE: &str = ".goatq-moves";
+
 /// Directory of the metadata log, which the broker does not treat as a partition.
 pub const CLUSTER_METADATA_DIR: &str = "__cluster_metadata-0";
 

@@ -148,6 +148,7 @@ impl Log {
         if end <= found_end {
             return Ok(());
         }
+        self.anchor_end(&mut state, end)?;
         state.end = end;
         self.roll_now(&mut state, now_ms).inspect_err(|_| state.end = found_end)?;
         (state.written, state.synced, state.durable) = (end, end, end);

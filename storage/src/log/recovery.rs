@@ -16,6 +16,7 @@
 //! files, so that many logs can be synced together.
 
 pub(super) mod checkpoint;
+mod jumps;
 pub(super) mod loss;
 pub(super) mod open;
 pub(super) mod recycled;
@@ -409,11 +410,9 @@ fn first_segment_to_scan(loader: &Loader<'_>, inventory: &Inventory) -> Option<i
 
 /// Returns whether the segment at `base_offset` continues the log at `end`. If not, the data in between never reached
 /// the disk.
-fn follows(loader: &Loader<'_>, base_offset: i64, end: i64) -> bool {
-    let Some(point) = loader.options.recovery_point else { return true };
-    // A roll leaves a gap only if offsets jump by more than a relative offset can represent.
-    let gap = base_offset.saturating_sub(end);
-    loader.options.clean || base_offset <= point || gap == 0 || gap > i64::from(i32::MAX)
+fn follows(loader: &Loader<'_>, inventory: &Inventory, base_offset: i64, end: i64) -> std::io::Result<bool> {
+    let is_checkpointed = loader.options.clean || loader.options.recovery_point.is_none_or(|at| base_offset <= at);
+    Ok(is_checkpointed || base_offset == end || loader.is_jump(inventory, end, base_offset)?)
 }
 
 /// Recovers the segments of a log.
@@ -439,7 +438,7 @@ pub(super) fn recover(
     for (index, (base, len)) in to_scan.iter().enumerate() {
         if let Some(previous) = &last
             && (previous.outcome.truncated
-                || !(*base <= loader.synced_end(hints) || follows(loader, *base, previous.end)))
+                || !(*base <= loader.synced_end(hints) || follows(loader, inventory, *base, previous.end)?))
         {
             for (base, _) in to_scan[index..].iter().rev() {
                 tracing::warn!(dir = %loader.dir().display(), base, "removing segment past the recovered log end offset");
@@ -454,12 +453,13 @@ pub(super) fn recover(
         let next_base = to_scan.get(index + 1).map(|(base, _)| *base);
         let trust = loader.trust(next_base, hints);
         let mut scanned = loader.scan(loader.segment(inventory, *base, *len), trust, &mut epochs)?;
-        if scanned.outcome.truncated && next_base == Some(scanned.end) {
+        if scanned.outcome.truncated && next_base.is_some_and(|at| inventory.anchors.confirms_end(scanned.end, at)) {
             // The journal has restored every batch. The rest is padding whose write was torn and whose trim was lost.
             scanned.outcome = ScanOutcome::default();
             scanned.writer.padded = true;
         }
-        if next_base.is_some_and(|end| scanned.end < end && end <= trust.synced) {
+        let is_short = |end| scanned.outcome.truncated || inventory.anchors.lacks_batches(scanned.end, end);
+        if next_base.is_some_and(|end| scanned.end < end && end <= trust.synced && is_short(end)) {
             scanned.outcome = ScanOutcome { corrupt_tail: !scanned.writer.padded, ..ScanOutcome::default() };
             scanned.writer.segment.condition.lock().is_suspect = true;
         }

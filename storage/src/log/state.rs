@@ -6,6 +6,7 @@ use std::{
 };
 
 use super::LogResources;
+use super::anchors::Anchors;
 use super::epochs::Epochs;
 use super::write::staging::Staging;
 use crate::cache::tail::Tail;
@@ -52,6 +53,7 @@ pub(super) struct State {
     pub(super) config: Arc<LogConfig>,
     pub(super) sealed: BTreeMap<i64, Arc<Segment>>,
     pub(super) writer: SegmentWriter,
+    pub(super) anchors: Anchors,
     /// The log start offset.
     pub(super) start: i64,
     /// The log end offset.
@@ -141,7 +143,7 @@ impl State {
         let next = self.segment_after(segment.base_offset);
         let end_offset = next.map_or(self.written, |next| next.base_offset.min(self.written));
         let epochs = if self.has_all_epochs { self.epochs.covering(segment.base_offset..end_offset) } else { &[] };
-        Expected { end_offset, epochs: epochs.to_vec() }
+        Expected { end_offset, last_anchor: self.anchors.last_up_to(end_offset), epochs: epochs.to_vec() }
     }
 
     /// Returns the base offset of the oldest segment.

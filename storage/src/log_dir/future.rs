@@ -18,12 +18,10 @@ use crate::commit::group_commit::NoListener;
 use crate::config::Durability;
 use crate::error::{LogError, OpenError};
 use crate::io::{read_small_file, replace_file};
-use crate::layout::names::{future_dir, parse_future_dir, partition_dir};
+use crate::layout::names::{MOVES_FILE, future_dir, parse_future_dir, partition_dir};
 use crate::log::{Checkpoints, Log};
 
-/// The file that holds the log's move count. Absent if the log has never moved.
-const MOVES_FILE: &str = ".goatq-moves";
-/// Maximum size of that file.
+/// Maximum size of [`MOVES_FILE`].
 const MAX_MOVES_LEN: usize = 32;
 
 /// The copy of a log that is being moved into this directory.

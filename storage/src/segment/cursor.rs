@@ -5,6 +5,7 @@ use std::{io, sync::Arc};
 use bytes::Bytes;
 use goatq_protocol::record::{BATCH_HEADER_LEN, BatchHeader};
 
+use super::jump::lacks_batches;
 use crate::cache::direct_reads::{DirectReads, MAX_READ_BYTES};
 use crate::io::scheduler::ScheduledIo;
 use crate::io::{DiskFile, is_unreadable};
@@ -31,20 +32,13 @@ const HEADER_LEN: u64 = BATCH_HEADER_LEN as u64;
 /// The unit in which a disk fails to read.
 const BLOCK: u64 = 4096;
 
-/// More than the offsets of one batch.
-pub(crate) const MAX_BATCH_OFFSETS: i64 = 1 << 24;
-
-/// Returns whether batches are missing between a segment that ends at `end` and one that starts at `next`. A roll leaves
-/// a gap only if offsets jump by more than an index can address, and compaction keeps a segment's last batch.
-pub(crate) fn is_gap(end: i64, next: i64) -> bool {
-    (1..i64::from(i32::MAX) - MAX_BATCH_OFFSETS).contains(&next.saturating_sub(end))
-}
-
 /// What the log knows of a segment. It reveals damage that no CRC covers.
 #[derive(Clone, Debug)]
 pub(crate) struct Expected {
-    /// The offset after the last batch.
+    /// The offset after the last batch, or after the jump that follows it.
     pub(crate) end_offset: i64,
+    /// The highest anchor up to that offset.
+    pub(crate) last_anchor: Option<i64>,
     /// Leader epochs and their start offsets. Earlier batches may have any epoch.
     pub(crate) epochs: Vec<(i32, i64)>,
 }
@@ -195,9 +189,10 @@ impl Cursor {
     /// Reads the next batch header, or returns `None` at the end. The cursor does not advance on error.
     pub(crate) async fn next(&mut self) -> Result<Option<ScannedBatch>, ScanError> {
         let left = self.end.saturating_sub(self.position);
+        let last_anchor = self.expected.as_ref().and_then(|expected| expected.last_anchor);
         match self.expected.as_ref().map(|expected| expected.end_offset) {
             Some(end) if self.floor >= end => return Ok(None),
-            Some(end) if left == 0 && (self.end == 0 || is_gap(self.floor, end)) => {
+            Some(end) if left == 0 && lacks_batches(self.floor, end, last_anchor) => {
                 return Err(invalid(self.position, format!("offsets {} to {} are missing", self.floor, end - 1)));
             }
             _ if left == 0 => return Ok(None),

@@ -4,7 +4,7 @@
 //! of its producer state. `.told` is the manifest of a recycled file. A suffix marks a file that is not live:
 //!
 //! - `.deleted`: kept for in-flight reads; removed at start;
-//! - `.cleaned`: being written by compaction; removed at start;
+//! - `.cleaned`: being written by compaction; removed at start. On `.told`, it marks an anchor, see `log/anchors.rs`;
 //! - `.swap`: complete compaction output, about to replace its source segments; startup completes the swap.
 //!   On a snapshot, it marks the restart of the log, see `log/recovery/restart.rs`;
 //! - `.recycled`: a segment that an earlier version wrote into a reused file; recovered at start, see

@@ -21,7 +21,7 @@ use crate::producer::snapshot;
 use crate::producer::state::ProducerState;
 use crate::segment::Segment;
 use crate::segment::batches::Span;
-use crate::segment::cursor::{HEADER_WINDOW, is_gap};
+use crate::segment::cursor::HEADER_WINDOW;
 use crate::segment::exposed::Truncation;
 use crate::segment::format::Suffix;
 use crate::segment::reader::{View, to_read_error};
@@ -243,7 +243,7 @@ impl Log {
         };
         // The replica has acknowledged the offsets below the point. Damaged ones stay as a hole, for a repair.
         let is_suspect = !writer.segment.condition.lock().is_sound();
-        if is_gap(end, point.offset) && (is_suspect || point.offset == point.segment) {
+        if state.anchors.lacks_batches(end, point.offset) && (is_suspect || point.offset == point.segment) {
             writer.seal()?;
             writer.segment.condition.lock().is_suspect = true;
             state.uncheckpointed.push(writer.segment.clone());

@@ -187,7 +187,7 @@ impl Log {
             file => file?,
         };
         let mut cursor = Cursor::new(file, base, 0, size, FULL_SCAN_WINDOW)
-            .expecting(Expected { end_offset, epochs: Vec::new() })
+            .expecting(Expected { epochs: Vec::new(), ..*expected })
             .past_cache(self.resources.ahead.direct_reads.clone());
         let dense_from = if self.config().cleanup_policy.compact { i64::MAX } else { self.first_dirty_offset() };
         // Where the previous batch began, if it follows an unexplained gap. Only the next batch confirms its offset.

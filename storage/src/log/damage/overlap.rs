@@ -54,7 +54,8 @@ impl Log {
 
     /// Checks all batches in a segment's file, and returns the offset after them.
     fn intact_end(&self, segment: &Segment) -> Result<i64, ScanError> {
-        let expected = Expected { end_offset: i64::MAX, epochs: self.state.lock().epochs.entries().to_vec() };
+        let epochs = self.state.lock().epochs.entries().to_vec();
+        let expected = Expected { end_offset: i64::MAX, last_anchor: None, epochs };
         let mut cursor = Cursor::new(segment.log.get()?, segment.base_offset, 0, segment.size(), FULL_SCAN_WINDOW)
             .expecting(expected)
             .past_cache(self.resources.ahead.direct_reads.clone());

@@ -11,8 +11,8 @@ use std::{fmt, io};
 use crate::io::block_on::block_on;
 use crate::io::{Disk, OpenMode, unless_exhausted};
 use crate::log::Log;
-use crate::segment::Segment;
 use crate::segment::cursor::{Cursor, FULL_SCAN_WINDOW};
+use crate::segment::{Segment, jump};
 
 pub(in crate::log) const SUFFIX: &str = ".report";
 /// The reports that a log holds. Further ones are only logged.
@@ -116,6 +116,18 @@ fn has_records(segment: &Segment) -> io::Result<bool> {
 /// Lists the reports in a log's folder.
 pub(in crate::log) fn read(disk: &dyn Disk, dir: &Path) -> io::Result<BTreeSet<LossReport>> {
     Ok(disk.list(dir)?.iter().filter_map(|entry| LossReport::parse(&entry.name)).take(MAX_REPORTS).collect())
+}
+
+/// Removes the reports in which an older release took the jump at the start of a compacted log for missing files.
+pub(in crate::log) fn withdraw_jumps(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
+    for report in read(disk, dir)? {
+        if report.kind == LossKind::MissingStart && jump::is_wide(report.first, report.end) {
+            tracing::warn!(dir = %dir.display(), %report, "withdrawing a report that older releases make after they compact these offsets; records are lost only if something else deleted the files");
+            disk.remove_file(&dir.join(report.file_name()))?;
+            disk.sync_dir(dir)?;
+        }
+    }
+    Ok(())
 }
 
 #[doc(hidden)]

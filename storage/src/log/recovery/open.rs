@@ -19,13 +19,15 @@ use crate::error::OpenError;
 use crate::io::block_on::block_on;
 use crate::io::{Disk, DiskFile, OpenMode, unless_exhausted};
 use crate::log::LogResources;
+use crate::log::anchors::{Anchors, is_anchor};
 use crate::log::damage::{aside, reports};
 use crate::log::state::State;
 use crate::log::{Checkpoints, LossKind, LossReport, OpenOptions, damage, files, recovery};
 use crate::producer::account::LoadPermit;
 use crate::segment::Segment;
-use crate::segment::cursor::{Cursor, FULL_SCAN_WINDOW, HEADER_WINDOW, MAX_BATCH_OFFSETS, is_gap};
+use crate::segment::cursor::{Cursor, FULL_SCAN_WINDOW, HEADER_WINDOW};
 use crate::segment::format::{FileKind, FileName, Suffix};
+use crate::segment::jump::{MAX_BATCH_OFFSETS, is_wide};
 
 /// The live files in a log's directory.
 #[derive(Debug, Default)]
@@ -36,6 +38,9 @@ pub(in crate::log) struct Inventory {
     pub(in crate::log) txns: BTreeSet<i64>,
     /// Offsets of producer snapshots.
     pub(in crate::log) snapshots: BTreeSet<i64>,
+    pub(in crate::log) anchors: Anchors,
+    /// Base offsets of segments whose batches are gone, although an index had entries.
+    pub(super) vanished: BTreeSet<i64>,
     /// A loss that an earlier startup recorded and that has not been reported yet.
     pub(in crate::log) loss: Option<Loss>,
 }
@@ -126,10 +131,13 @@ impl Loader<'_> {
 
     /// Removes leftover files, completes pending compaction swaps, and returns the live files.
     fn inventory(&self, Listing { files: mut names, has_loss, .. }: Listing) -> Result<Inventory, OpenError> {
+        let anchors = Anchors::find(&names);
         let found = names.len();
         let marker = start_marker::find(&names);
         let leftover = |name: &FileName| {
-            matches!(name.suffix, Suffix::Deleted | Suffix::Cleaned | Suffix::Tmp) && Some(*name) != marker
+            matches!(name.suffix, Suffix::Deleted | Suffix::Cleaned | Suffix::Tmp)
+                && Some(*name) != marker
+                && !is_anchor(name)
         };
         for (name, _) in names.iter().filter(|(name, _)| leftover(name)) {
             self.remove(*name)?;
@@ -153,7 +161,7 @@ impl Loader<'_> {
             recycled::recover(self.disk(), self.dir(), base_offset, self.options.recovery_point.unwrap_or(0))?;
             (names, changed) = (self.names()?.unwrap_or_default().files, true);
         }
-        let mut inventory = Inventory::default();
+        let mut inventory = Inventory { anchors, ..Inventory::default() };
         if has_loss {
             inventory.loss = loss::read(self.disk(), self.dir())?;
         }
@@ -165,15 +173,39 @@ impl Loader<'_> {
                 FileKind::OffsetIndex | FileKind::TimeIndex | FileKind::BatchManifest => {}
             }
         }
-        for (name, _) in names {
+        for (name, len) in names.into_iter().filter(|(name, _)| !is_anchor(name)) {
             let index = matches!(name.kind, FileKind::OffsetIndex | FileKind::TimeIndex | FileKind::TxnIndex);
             let is_orphan = index && !inventory.segments.contains_key(&name.base_offset);
+            if index && len > 0 && inventory.segments.get(&name.base_offset).is_none_or(|len| *len == 0) {
+                inventory.vanished.insert(name.base_offset);
+            }
             changed |= (is_orphan || name.kind == FileKind::BatchManifest) && self.remove(name)?;
         }
         if changed {
             self.disk().sync_dir(self.dir())?;
         }
         Ok(inventory)
+    }
+
+    /// Returns the live files under the rule for jumps, and the result of [`Self::missing_head`].
+    fn survey(&self, names: Listing, hints: &OpenHints) -> Result<(Inventory, Option<i64>), OpenError> {
+        let may_have_reports = names.may_have_reports;
+        let is_start_saved = hints.is_start_saved && start_marker::find(&names.files).is_none();
+        let mut inventory = self.inventory(names)?;
+        if inventory.anchors.is_empty() {
+            if may_have_reports && self.options.config.cleanup_policy.compact {
+                reports::withdraw_jumps(self.disk(), self.dir())?;
+            }
+            // On a full disk, readers report the gaps until a later start succeeds.
+            unless_exhausted(self.adopt_jumps(&mut inventory))?;
+        }
+        let missing_from = if is_start_saved { self.missing_head(&inventory)? } else { None };
+        if let Some((base, first)) = missing_from.zip(inventory.segments.keys().next().copied())
+            && is_wide(base, first)
+        {
+            unless_exhausted(self.add_anchors(&mut inventory, &[first]))?;
+        }
+        Ok((inventory, missing_from))
     }
 
     /// Returns a base offset for the oldest segments if they are missing, which takes two witnesses: both the saved log
@@ -189,7 +221,7 @@ impl Loader<'_> {
             Some(Some((_, oldest))) => (oldest < first).then_some(oldest.min(start).max(lowest)),
             // A crash interrupted a restart at a new offset.
             Some(None) if inventory.segments.values().all(|len| *len == 0) => None,
-            _ => is_gap(start, first).then_some(lowest),
+            _ => inventory.anchors.lacks_batches(start, first).then_some(lowest),
         })
     }
 
@@ -299,9 +331,7 @@ pub(in crate::log) fn load(
     let names = list_after_restart(resources, checkpoints, name, &mut options, hints)?;
     let loader = Loader { resources, options: &options, now_ms };
     let may_have_reports = names.may_have_reports;
-    let is_start_saved = hints.is_start_saved && start_marker::find(&names.files).is_none();
-    let mut inventory = loader.inventory(names)?;
-    let missing_from = if is_start_saved { loader.missing_head(&inventory)? } else { None };
+    let (mut inventory, missing_from) = loader.survey(names, hints)?;
     let recovered = recovery::recover(&loader, &mut inventory, hints)?;
     let Recovered { mut sealed, writer, end, syncs, loss, .. } = recovered;
     if options.first_dirty_offset > end {
@@ -316,6 +346,7 @@ pub(in crate::log) fn load(
         config: Arc::new(options.config.clone()),
         sealed,
         writer,
+        anchors: inventory.anchors,
         start: options.log_start_offset.max(first),
         end,
         written: end,

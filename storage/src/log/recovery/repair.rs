@@ -5,6 +5,7 @@
 //! [`crate::log::cleanup::compaction`]), so a crash leaves one or the other. Reads continue meanwhile. The old files
 //! are removed after the delete delay.
 
+mod end;
 mod holes;
 mod unplaced;
 
@@ -17,7 +18,7 @@ use std::{
     },
 };
 
-use goatq_protocol::record::{BATCH_HEADER_LEN, Batch, BatchBuilder, BatchOptions};
+use goatq_protocol::record::{BATCH_HEADER_LEN, Batch};
 
 use crate::io::block_on::block_on;
 use crate::log::epochs::Epochs;
@@ -27,9 +28,8 @@ use crate::{
     segment::{
         Segment,
         condition::Hole,
-        cursor::{Expected, is_gap},
+        cursor::Expected,
         format::Suffix,
-        relative,
         writer::{IndexBuilder, SegmentWriter},
     },
 };
@@ -65,6 +65,9 @@ pub struct SegmentRepair {
     /// The producers in `aborted`, each with the epoch of its last written batch.
     producer_epochs: BTreeMap<i64, Option<i16>>,
     out: SegmentWriter,
+    /// Bounds the copy of a whole segment from a replica that has compacted less. Compaction itself can grow a segment
+    /// past 2 GiB, where only its index ends.
+    max_bytes: u64,
     next_offset: i64,
     /// The change counter at the log's last truncation.
     truncated_at: u64,
@@ -148,6 +151,7 @@ impl Log {
         let holes = corrupt.condition.lock().holes.clone();
         let segment_repair = SegmentRepair {
             log,
+            max_bytes: corrupt.size() + i32::MAX as u64,
             corrupt,
             expected,
             holes,
@@ -206,10 +210,10 @@ impl SegmentRepair {
                 self.next_offset = self.next_offset.max(self.wanted_end);
                 break;
             }
-            let is_full = self.out.size() + batch.size() as u64 > limit
-                || relative(self.corrupt.base_offset, header.last_offset()).is_none();
-            if is_full && self.out.size() > 0 && self.is_past_intact_batches() {
-                (self.end, self.wanted_end) = (self.next_offset, self.next_offset);
+            if let Some(end) = self.end_before(batch, limit) {
+                self.end = end;
+                self.wanted_end = end;
+                self.next_offset = end;
                 break;
             }
             // The first batch may start below the log start offset.
@@ -236,8 +240,7 @@ impl SegmentRepair {
         // Zeros keep an unfilled hole from looking like a gap of compaction.
         let zeros = if self.unfilled_end > Some(self.written_end) { BATCH_HEADER_LEN } else { 0 };
         let position = self.out.size() + zeros as u64;
-        let is_addressable = relative(self.corrupt.base_offset, header.last_offset()).is_some();
-        if !is_addressable || position + batch.size() as u64 > i32::MAX as u64 {
+        if !self.can_address(header.last_offset()) || position + batch.size() as u64 > self.max_bytes {
             return Err(io::Error::new(io::ErrorKind::FileTooLarge, "the batches do not fit in one segment"));
         }
         if zeros > 0 {
@@ -275,17 +278,6 @@ impl SegmentRepair {
         Ok(())
     }
 
-    /// Ends the segment with an empty batch if its last one is gone, as compaction does.
-    fn close_gap(&mut self) -> io::Result<()> {
-        if !is_gap(self.written_end, self.end) || self.unfilled_end >= Some(self.end) {
-            return Ok(());
-        }
-        let base_offset = self.end - 1;
-        let partition_leader_epoch = self.expected.epoch_at(base_offset).max(self.epochs.latest()).unwrap_or(0);
-        let options = BatchOptions { base_offset, partition_leader_epoch, ..BatchOptions::default() };
-        self.write(&BatchBuilder::new(options).build_batch().map_err(io::Error::other)?)
-    }
-
     /// Replaces the corrupt segment with the added batches. Returns false if that segment no longer exists. Blocks.
     ///
     /// # Errors
@@ -310,6 +302,7 @@ impl SegmentRepair {
             (condition.is_suspect, condition.is_damaged) = (true, true);
         }
         self.lower_first_dirty()?;
+        self.anchor_missing()?;
         let group = [(self.corrupt.clone(), self.end)];
         let replaced = self.log.replace_segments(&group, &self.out.segment, self.truncated_at, now_ms);
         // If the directory was poisoned in mid-swap, the next startup needs the new segment.
@@ -348,6 +341,10 @@ impl SegmentRepair {
             state.sealed.insert(rest.start, damage::placeholder(&log.resources, &log.dir, rest));
         }
         drop(state);
+        if let Err(error) = self.accept_last_gap() {
+            log.suspect_segment(segment);
+            return Err(error);
+        }
         log.wake();
         let is_repaired = self.corrupt.condition.lock().is_damaged && self.unfilled_end.is_none();
         let mut counts = log.resources.damage.lock();

@@ -178,7 +178,8 @@ impl SegmentReplay<'_> {
             let view = if is_active { self.state.writer_view() } else { reader.view(segment).await? };
             reader.seek(&view, self.offsets.start, HEADER_WINDOW).await?
         };
-        let mut cursor = cursor.expecting(Expected { end_offset: self.offsets.end, epochs: Vec::new() });
+        let last_anchor = self.state.anchors.last_up_to(self.offsets.end);
+        let mut cursor = cursor.expecting(Expected { end_offset: self.offsets.end, last_anchor, epochs: Vec::new() });
         loop {
             let position = cursor.position();
             let floor = cursor.floor();

@@ -18,7 +18,7 @@ use crate::{
     segment::{
         Segment,
         format::Suffix,
-        relative,
+        jump, relative,
         writer::{AppendSummary, IndexBuilder, SegmentWriter},
     },
 };
@@ -83,7 +83,13 @@ impl Log {
         };
         let mut rest = &mut batches[..];
         while !rest.is_empty() {
-            let count = if options.origin == Origin::Replication { run_length(state, rest) } else { rest.len() };
+            let mut count = rest.len();
+            if options.origin == Origin::Replication {
+                if let Some(filler) = filler_before(state, &rest[0])? {
+                    self.append_run(state, &mut [filler], options, after_unlock)?;
+                }
+                count = run_length(state, rest);
+            }
             let (run, remaining) = rest.split_at_mut(count);
             if let Some(duplicate) = self.append_run(state, run, options, after_unlock)? {
                 return Ok(duplicate);
@@ -157,6 +163,7 @@ impl Log {
         if relative(summary.base_offset, summary.last_offset).is_none() {
             return Err(AppendError::Malformed("offsets too far apart for one segment"));
         }
+        self.anchor_end(state, next).map_err(to_append_error)?;
         if state.writer.must_roll(&state.config, state.jitter_ms(self.hash), options.now_ms, &summary) {
             self.roll(state, &summary, options.now_ms)?;
             after_unlock.sync = true;
@@ -272,10 +279,8 @@ impl Log {
             _ => u64::MAX,
         };
         self.write_or_schedule(state, write_back_bytes).map_err(to_append_error)?;
-        let mut base_offset = state.end;
-        if relative(base_offset, summary.last_offset).is_none() {
-            base_offset = summary.base_offset;
-        }
+        let base_offset = jump::next_base(state.end, summary.base_offset, summary.last_offset);
+        debug_assert!(!state.anchors.lacks_batches(state.end, base_offset), "a roll leaves no gap but a jump");
         let segment = Segment::new(&self.resources.files, &self.dir, base_offset, 0, Suffix::None);
         segment.set_verified_txns(&[]);
         let [file, dir] = match self.prepare_roll(state, &segment) {
@@ -293,8 +298,10 @@ impl Log {
             state.uncheckpointed.push(old.segment.clone());
             state.sealed.insert(old.segment.base_offset, old.segment);
         } else {
-            // The old segment is empty: the batch's offsets were too far above its base offset.
-            old.segment.remove().map_err(|error| self.poison("removing an empty segment", error))?;
+            // The old segment is empty: the batch's offsets were too far above its base offset. A crash must keep
+            // one of the two.
+            let removed = dir.sync_now().and_then(|()| old.segment.remove());
+            removed.map_err(|error| self.poison("removing an empty segment", error))?;
         }
         state.changes += 1;
         state.mark_unsynced(&file, now_ms);
@@ -368,17 +375,29 @@ fn find_duplicate(stage: &AppendValidator<'_>, batch: &Batch, origin: Origin, st
     })
 }
 
-/// Returns how many of the leading batches go to the same segment.
+/// Returns an empty batch if `batch` has so many offsets that it needs its own segment after a narrow gap.
+fn filler_before(state: &State, batch: &Batch) -> io::Result<Option<Batch>> {
+    let header = batch.header();
+    let base = jump::next_base(state.end, header.base_offset, header.last_offset());
+    if header.last_offset_delta < 0 || !jump::lacks_batches(state.end, base, None) {
+        return Ok(None);
+    }
+    jump::filler(base - 1, state.epochs.latest().unwrap_or(header.partition_leader_epoch)).map(Some)
+}
+
+/// Returns how many of the leading batches go to the same segment, and end in the same stretch.
 fn run_length(state: &State, batches: &[Batch]) -> usize {
     let limit = state.config.segment_limit();
     let first = batches[0].header();
     let fits = state.writer.size() + batches[0].size() as u64 <= limit
         && relative(state.writer.segment.base_offset, first.last_offset()).is_some();
-    let (base, mut size) =
-        if fits { (state.writer.segment.base_offset, state.writer.size()) } else { (first.base_offset, 0) };
+    let next_base = jump::next_base(state.end, first.base_offset, first.last_offset());
+    let (base, mut size) = if fits { (state.writer.segment.base_offset, state.writer.size()) } else { (next_base, 0) };
     let taken = batches.iter().take_while(|batch| {
         size += batch.size() as u64;
-        size <= limit && relative(base, batch.header().last_offset()).is_some()
+        size <= limit
+            && relative(base, batch.header().last_offset()).is_some()
+            && !jump::crosses_stretch(first.next_offset(), batch.header().next_offset())
     });
     taken.count().max(1)
 }

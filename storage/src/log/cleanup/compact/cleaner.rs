@@ -14,10 +14,10 @@ use crate::io::scheduler::{IoClass, ScheduledIo};
 use crate::io::{DiskFile, is_lost};
 use crate::log::Log;
 use crate::producer::state::ProducerState;
-use crate::segment::Segment;
 use crate::segment::cursor::{Cursor, ScanError};
 use crate::segment::reader::to_read_error;
 use crate::segment::writer::SegmentWriter;
+use crate::segment::{Segment, jump};
 use crate::types::AbortedTxn;
 
 /// Bytes that are read or written at a time.
@@ -206,16 +206,19 @@ impl Cleaner<'_> {
                 horizon_ms: self.now_ms.saturating_add(self.delete_retention_ms),
                 last_batches: &self.last_batches,
                 epoch_starts: &self.epoch_starts,
-                end,
                 selection,
                 limits: self.limits,
                 memory_limit: self.memory_limit,
             };
+            let mut unread = segment.size();
             let mut throttle = |read: u64| (self.throttle)(read + written.take());
             for_each_batch(self.log, segment, &mut throttle, &mut |batch| {
                 let discard = matches!(selection, Selection::Latest(_)) && is_discardable(txns, &batch);
                 stats.records_before += u64::try_from(batch.header().record_count).unwrap_or(0);
-                if let Some(kept) = rules.filter(&batch, discard)? {
+                unread = unread.saturating_sub(batch.size() as u64);
+                let next = batch.header().next_offset();
+                let is_last = next == end || (unread == 0 && jump::is_wide(next, end));
+                if let Some(kept) = rules.filter(&batch, discard, is_last)? {
                     stats.records_after += u64::try_from(kept.header().record_count).unwrap_or(0);
                     sink.write(&mut out, &kept).map_err(CleanError::Write)?;
                     written.set(kept.size() as u64);
@@ -278,7 +281,6 @@ struct RetainRules<'a> {
     horizon_ms: i64,
     last_batches: &'a LastBatches,
     epoch_starts: &'a [i64],
-    end: i64,
     selection: Selection<'a>,
     limits: Limits,
     memory_limit: usize,
@@ -286,13 +288,13 @@ struct RetainRules<'a> {
 
 impl RetainRules<'_> {
     /// Returns the retained part of a batch, or `None` if it is dropped. `discard` means that no transaction needs the
-    /// batch.
-    fn filter(&self, batch: &Batch, discard: bool) -> Result<Option<Batch>, CleanError> {
+    /// batch. The last batch of a group stays, at least as a header, so that no batch seems to be missing after it.
+    fn filter(&self, batch: &Batch, discard: bool, is_last: bool) -> Result<Option<Batch>, CleanError> {
         let header = batch.header();
         let horizon_passed = self.has_expired(header);
         let discard_records = discard && (!header.is_control() || horizon_passed);
         let starts_epoch = self.epoch_starts.binary_search(&header.base_offset).is_ok();
-        let must_retain = self.is_last_of_producer(header) || starts_epoch || header.next_offset() == self.end;
+        let must_retain = self.is_last_of_producer(header) || starts_epoch || is_last;
         let mut retained = 0;
         let mut tombstones = false;
         if !discard_records {

@@ -35,6 +35,8 @@ impl SegmentRepair {
     /// Copies the segment's intact batches up to its next hole, and returns the offsets that are missing there. Blocks.
     pub fn keep_intact(&mut self) -> io::Result<Option<Range<i64>>> {
         self.allow_gaps();
+        // No other segment can take the batches of a hole between intact ones.
+        self.max_bytes = u64::MAX;
         while self.next_offset < self.end && self.hole().is_none() {
             self.copy_span().inspect_err(|_| self.log.suspect_segment(&self.corrupt))?;
         }
