@@ -130,7 +130,17 @@ fn choose(candidates: &[RemoteEntry], page: RemoteEntry) -> Option<Vec<RemoteEnt
         });
         choices = extended.take(MAX_CHOICES).collect();
     }
-    choices.into_iter().find(|entries| summarize(entries, page.id) == Some(page))
+    let mut choices = choices.into_iter().flat_map(|entries| [entries.clone(), with_jumps(entries, page)]);
+    choices.find(|entries| summarize(entries, page.id) == Some(page))
+}
+
+/// Lets each entry reach to the next. An object does not show that the offsets jump after its last batch.
+fn with_jumps(mut entries: Vec<RemoteEntry>, page: RemoteEntry) -> Vec<RemoteEntry> {
+    let mut end_offset = page.end_offset;
+    for entry in entries.iter_mut().rev() {
+        entry.end_offset = std::mem::replace(&mut end_offset, entry.base_offset);
+    }
+    entries
 }
 
 /// Covers a page's offsets from `start` with sorted candidates and gaps. Of two candidates that overlap, either may be
@@ -183,6 +193,16 @@ mod tests {
         let original: Vec<_> = (0..16).map(placed).collect();
         let mut candidates: Vec<_> = (0..16).map(|n| segment(10 * n, 7)).collect();
         candidates.insert(3, segment(30, 6));
+        assert_eq!(choose(&candidates, summarize(&original, Uuid::ZERO).unwrap()), Some(original));
+    }
+
+    #[test]
+    fn a_jump_in_offsets_is_no_lost_segment() {
+        let candidates = [segment(0, 1), segment(1 << 32, 2)];
+        let original = vec![
+            RemoteEntry { end_offset: 1 << 32, ..candidates[0] },
+            RemoteEntry { end_offset: 1 << 33, base_position: 5, end_position: 10, ..candidates[1] },
+        ];
         assert_eq!(choose(&candidates, summarize(&original, Uuid::ZERO).unwrap()), Some(original));
     }
 
