@@ -4,7 +4,7 @@ use goatq_protocol::record::control::EndTxnMarker;
 use goatq_protocol::record::{Batch, BatchBuilder, BatchOptions, Compression, Limits, NewRecord};
 use goatq_storage::{
     config::{CleanupPolicy, LogConfig},
-    log::{AppendOptions, CompactOptions, Log, Origin},
+    log::{CompactOptions, Log, Origin},
 };
 
 use super::bench::{Bench, End, batch, wait};
@@ -189,14 +189,14 @@ fn old_tombstones_and_markers_count_from_their_first_compaction() {
     let marker = EndTxnMarker { committed: true, coordinator_epoch: 0 }.to_batch(7, 0, old).unwrap();
     for first in [dated(&[old]), marker] {
         let mut bench = log_of(LogConfig { delete_retention_ms: HOUR, ..compacted() }, [], None);
-        let options = AppendOptions { leader_epoch: 0, origin: Origin::Coordinator, now_ms: NOW };
-        bench.log.append(vec![first], options).unwrap();
-        for (now_ms, records) in [(NOW, 1), (NOW + HOUR - 1, 1), (NOW + HOUR, 0)] {
+        bench.append_as(first, Origin::Coordinator).unwrap();
+        for (now_ms, stays) in [(NOW, true), (NOW + HOUR - 1, true), (NOW + HOUR, false)] {
             bench.append(batch(BatchOptions::default(), old, &[(Some("other"), Some("value"))])).unwrap();
             bench.log.seal_at(bench.log.log_end_offset(), now_ms).unwrap();
             bench.checkpoint();
             compact(&bench.log, now_ms);
-            assert_eq!(bench.read_all(1 << 20)[0].header().record_count, records, "at {now_ms}");
+            let oldest = *bench.read_all(1 << 20)[0].header();
+            assert_eq!(oldest.base_offset == 0 && oldest.record_count == 1, stays, "at {now_ms}");
             bench = bench.reopen(End::Kill).unwrap();
         }
     }
