@@ -9,6 +9,7 @@ pub(crate) mod incidents;
 pub(crate) mod lasting;
 pub(crate) mod mirror;
 pub(crate) mod neighbors;
+pub(crate) mod past;
 pub(crate) mod queue;
 pub(crate) mod tiered;
 pub(crate) mod undeleter;

@@ -1,11 +1,12 @@
 //! One simulation run: machines, a network, clients and faults, all derived from one seed.
 //!
-//! 1. The cluster starts and the load topic is created.
+//! 1. The cluster starts and the load topic is created, or restored with a past.
 //! 2. Faults are injected while the clients run.
 //! 3. Faults stop. Every node must serve again, every partition must have a leader and a full ISR, and every client
 //!    must finish, each within 40 s of simulated time.
 //! 4. The history is checked against the nodes' state.
 
+mod age;
 pub(crate) mod backup;
 mod busy;
 mod combined;
@@ -111,7 +112,7 @@ pub struct Options {
 /// Runs the simulation for a seed.
 pub fn run(seed: u64, options: Options) -> Report {
     let mut simulation = Simulation::new(seed, options);
-    let outcome = simulation.run_faults().and_then(|()| simulation.verify());
+    let outcome = simulation.run_faults_at_any_age(seed).and_then(|()| simulation.verify());
     Report::new(seed, &simulation.shared, simulation.sim.elapsed(), simulation.injections, outcome)
 }
 

@@ -7,7 +7,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use goatq_protocol::client::{ClientCodec, decode_correlated, response_length};
+use goatq_protocol::client::{decode_correlated, response_length};
+use goatq_protocol::frame::encode_request;
 use goatq_protocol::message::metadata::{MetadataRequest, MetadataRequestTopic};
 use goatq_protocol::wire::Request;
 use rand::RngExt;
@@ -30,6 +31,7 @@ pub struct Client {
     env: Rc<dyn ClientEnv>,
     nodes: Vec<i32>,
     connections: BTreeMap<i32, Connection>,
+    first_correlation_id: i32,
     leaders: BTreeMap<PartitionKey, Leader>,
     /// The highest leader epochs seen. Metadata with older epochs is ignored (KIP-320).
     epochs: BTreeMap<PartitionKey, i32>,
@@ -48,7 +50,8 @@ pub struct Leader {
 
 struct Connection {
     stream: Box<dyn Socket>,
-    codec: ClientCodec,
+    /// That of the last request. It wraps to negative ids.
+    correlation_id: i32,
 }
 
 impl Connection {
@@ -68,6 +71,7 @@ impl Client {
             env: shared.env.clone(),
             nodes: shared.config.nodes.clone(),
             connections: BTreeMap::new(),
+            first_correlation_id: shared.counters.get().correlation_id,
             leaders: BTreeMap::new(),
             epochs: BTreeMap::new(),
             rng,
@@ -132,7 +136,7 @@ impl Client {
                 if !correlation_ids.is_empty() {
                     sleep(pause).await;
                 }
-                correlation_ids.push(self.send(node, request, version).await.ok()?.codec.correlation_id());
+                correlation_ids.push(self.send(node, request, version).await.ok()?.correlation_id);
             }
             let connection = self.connections.get_mut(&node)?;
             for id in correlation_ids {
@@ -164,10 +168,12 @@ impl Client {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(new) => {
                 let stream = self.env.connect(node).await?;
-                new.insert(Connection { stream, codec: ClientCodec::new("sim") })
+                new.insert(Connection { stream, correlation_id: self.first_correlation_id })
             }
         };
-        let chunks = connection.codec.encode(request, version).map_err(io::Error::other)?;
+        connection.correlation_id = connection.correlation_id.wrapping_add(1);
+        let chunks = encode_request(connection.correlation_id, Some(&"sim".into()), request, version)
+            .map_err(io::Error::other)?;
         connection.stream.write_all(&chunks.concat()).await?;
         Ok(connection)
     }
@@ -175,7 +181,7 @@ impl Client {
     async fn exchange<R: Request>(&mut self, node: i32, request: &R, version: i16) -> io::Result<R::Response> {
         let connection = self.send(node, request, version).await?;
         let frame = connection.read_frame().await?;
-        connection.codec.decode(frame, version).map_err(io::Error::other)
+        decode_correlated(frame, connection.correlation_id, version).map_err(io::Error::other)
     }
 
     /// Returns a partition's cached leader, or fetches it from a random node.

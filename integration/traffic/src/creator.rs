@@ -18,6 +18,9 @@ const DELETE_TOPICS: i16 = 6;
 
 pub(super) async fn run(shared: Rc<Shared>, task: Task) {
     let mut client = Client::new(&shared, task.rng);
+    while shared.is_aging.get() {
+        random_sleep(&mut client.rng, 100).await;
+    }
     create(&shared, &mut client, (LOAD, &shared.config.load_configs), PARTITIONS).await;
     if shared.config.extra_clients {
         create(&shared, &mut client, (BEST_EFFORT_TOPIC, &[]), 1).await;

@@ -4,7 +4,6 @@ use std::rc::Rc;
 
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::delete_records::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
-use rand::RngExt;
 
 use super::client::Client;
 use super::{Shared, Task, random_sleep};
@@ -17,8 +16,7 @@ pub(super) async fn run(shared: Rc<Shared>, task: Task) {
     loop {
         let last = shared.draining();
         random_sleep(&mut client.rng, 1_500).await;
-        let end = shared.history.borrow().acked_end(&target);
-        let offset = client.rng.random_range(0..=end);
+        let offset = shared.history.borrow().random_offset(&target, &mut client.rng);
         {
             let mut history = shared.history.borrow_mut();
             let deleted = history.deleted.entry(target.clone()).or_default();

@@ -1,9 +1,12 @@
 //! The history of the clients' requests, acknowledgements and reads.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::time::Duration;
 
 use goatq_protocol::Uuid;
+use rand::RngExt;
+use rand::rngs::StdRng;
 
 use super::trace::Trace;
 
@@ -69,6 +72,8 @@ pub struct History {
     pub best_effort: BTreeMap<PartitionKey, BTreeSet<Value>>,
     /// The highest DeleteRecords offset requested.
     pub deleted: BTreeMap<PartitionKey, i64>,
+    /// The offsets that an old partition lacked from the start, in order.
+    pub gaps: BTreeMap<PartitionKey, Vec<Range<i64>>>,
     /// Values that were acknowledged by all in-sync replicas, with their offsets.
     pub acked: BTreeMap<PartitionKey, BTreeMap<Value, i64>>,
     /// The value observed at each offset, through an acknowledgement or a fetch.
@@ -145,6 +150,20 @@ impl History {
     /// Returns the offset after a partition's last acknowledged record.
     pub fn acked_end(&self, partition: &PartitionKey) -> i64 {
         self.acked.get(partition).and_then(|acked| acked.values().max()).map_or(0, |last| last + 1)
+    }
+
+    /// Returns the first offset from `offset` on that is in none of the partition's gaps.
+    pub fn skip_gap(&self, partition: &PartitionKey, offset: i64) -> i64 {
+        self.gaps.get(partition).into_iter().flatten().find(|gap| gap.contains(&offset)).map_or(offset, |gap| gap.end)
+    }
+
+    /// Picks an offset up to [`Self::acked_end`]. Half of the picks lie after the last gap, however large the gaps are.
+    pub fn random_offset(&self, partition: &PartitionKey, rng: &mut StdRng) -> i64 {
+        let end = self.acked_end(partition);
+        match self.gaps.get(partition).and_then(|gaps| gaps.last()) {
+            Some(gap) if rng.random() => rng.random_range(gap.end.min(end)..=end),
+            _ => rng.random_range(0..=end),
+        }
     }
 
     /// Returns the total number of acknowledged records.

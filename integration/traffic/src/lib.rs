@@ -49,7 +49,7 @@ pub const PARTITIONS: i32 = 3;
 const PRODUCERS: u32 = 2;
 
 /// Transactional producers: one bumps its epoch with every transaction and one does not.
-const TXN_PRODUCERS: u32 = 2;
+pub const TXN_PRODUCERS: u32 = 2;
 /// Members in each of the consumer, share and streams groups.
 const MEMBERS: u32 = 2;
 
@@ -82,6 +82,17 @@ pub struct TrafficConfig {
     pub load_configs: Vec<(&'static str, String)>,
 }
 
+/// Where the clients' own counters begin.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Counters {
+    /// The first sequence of an idempotent producer.
+    pub sequence: i32,
+    /// Its epoch, which such a producer raises on its own (KIP-360).
+    pub producer_epoch: i16,
+    /// The correlation id before a connection's first request.
+    pub correlation_id: i32,
+}
+
 /// State shared by the clients and their driver.
 pub struct Shared {
     /// The workload settings.
@@ -94,6 +105,10 @@ pub struct Shared {
     pub stage: Cell<Stage>,
     /// The newcomer has joined.
     pub joined: Cell<bool>,
+    /// Where the clients' counters begin.
+    pub counters: Cell<Counters>,
+    /// The driver is still giving the cluster a past, so the workload's topics must not be created.
+    pub is_aging: Cell<bool>,
     /// Whether the load topic exists.
     pub ready: Cell<bool>,
     /// Number of unfinished producers.
@@ -113,6 +128,8 @@ impl Shared {
             history: RefCell::default(),
             stage: Cell::new(Stage::Load),
             joined: Cell::new(false),
+            counters: Cell::default(),
+            is_aging: Cell::new(false),
             ready: Cell::new(false),
             producing: Cell::new(0),
             working: Cell::new(0),

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::init_producer_id::InitProducerIdRequest;
 use goatq_protocol::message::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
-use goatq_protocol::record::{BatchBuilder, BatchOptions, NewRecord};
+use goatq_protocol::record::{BatchBuilder, BatchOptions, NewRecord, add_sequence};
 use rand::RngExt;
 
 use super::client::Client;
@@ -25,8 +25,19 @@ const MAX_PIPELINE_PAUSE_MS: u64 = 100;
 /// Writes to the task's partition until the load ends.
 pub async fn run(shared: Rc<Shared>, task: Task) {
     let mut client = Client::once_ready(&shared, task.rng).await;
-    let mut producer =
-        Producer { id: new_id(&mut client).await, name: task.number, partition: task.partition, next: 0 };
+    let counters = shared.counters.get();
+    let (id, epoch) = new_id(&mut client).await;
+    let mut producer = Producer {
+        id: (id, epoch.max(counters.producer_epoch)),
+        name: task.number,
+        partition: task.partition,
+        first_sequence: counters.sequence,
+        next: 0,
+    };
+    if counters.sequence > 0 {
+        // An unknown producer may begin at any sequence, so a second batch could overtake this one.
+        producer.send(&shared, &mut client, 1).await;
+    }
     loop {
         let last = shared.draining();
         let count = client.rng.random_range(1..=4);
@@ -57,7 +68,9 @@ struct Producer {
     id: (i64, i16),
     name: u32,
     partition: PartitionKey,
-    /// The next value's number, which is also its sequence number.
+    /// The sequence of value 0.
+    first_sequence: i32,
+    /// The next value's number.
     next: u32,
 }
 
@@ -134,7 +147,7 @@ impl Producer {
         let mut builder = BatchBuilder::new(BatchOptions {
             producer_id: self.id.0,
             producer_epoch: self.id.1,
-            base_sequence: i32::try_from(first).unwrap_or(0),
+            base_sequence: add_sequence(self.first_sequence, first.cast_signed()),
             ..BatchOptions::default()
         });
         for value in values {

@@ -35,11 +35,14 @@ const END_TXN: [i16; 2] = [3, 5];
 const FIRST_PRODUCER: u32 = 2_000;
 /// The transaction timeout, short enough to expire occasionally.
 const TIMEOUT_MS: i32 = 8_000;
+/// The lowest epoch at which an old producer begins.
+pub const OLD_EPOCH: i16 = i16::MAX - 10;
 
 pub(super) async fn run(shared: Rc<Shared>, task: Task) {
     let mut client = Client::once_ready(&shared, task.rng).await;
     let mut producer = TxnProducer::new(task.number);
     producer.init(&shared, &mut client).await;
+    shared.history.borrow_mut().trace.note(shared.now(), format_args!("{} is {:?}", producer.id, producer.producer));
     for number in 0.. {
         let last = shared.draining();
         let commits = last || client.rng.random_bool(0.7);
@@ -179,7 +182,9 @@ impl TxnProducer {
         let (now, mut history) = (shared.now(), shared.history.borrow_mut());
         let age = now.saturating_sub(self.started);
         let is_fenced = matches!(error, ErrorCode::ProducerFenced | ErrorCode::InvalidProducerEpoch)
-            || (api, error) == (ApiKey::EndTxn, ErrorCode::InvalidTxnState);
+            || (api, error) == (ApiKey::EndTxn, ErrorCode::InvalidTxnState)
+            // Its successor has run out of epochs, and got a new id.
+            || (error == ErrorCode::InvalidProducerIdMapping && self.has_lost_init && self.producer.1 >= OLD_EPOCH);
         let timed_out = age.as_millis() >= u128::from(TIMEOUT_MS.unsigned_abs());
         let failure = format!("{} {:?} got {} from {api} after {age:?}", self.id, self.producer, error.name());
         if is_fenced && (timed_out || history.clock_jumped || self.has_lost_init) {

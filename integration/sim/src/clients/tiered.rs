@@ -60,7 +60,8 @@ impl Scan {
         self.dropped.extend(aborted_offsets(&records, data.aborted_transactions.unwrap_or_default()));
         for (offset, stored) in records {
             // Deduplication leaves gaps in a queue.
-            if offset != self.next && [LOAD, TXN_TOPIC].contains(&key.0.as_str()) {
+            if offset != shared.history.borrow().skip_gap(key, self.next) && [LOAD, TXN_TOPIC].contains(&key.0.as_str())
+            {
                 return Err(format!("record lost: offset {offset} came in place of {}", self.next));
             }
             match (stored.txn_role, stored.value) {
@@ -120,8 +121,9 @@ pub(crate) async fn reread(shared: &Shared) {
     let mut client = Client::once_ready(shared, StdRng::seed_from_u64(!shared.seed)).await;
     let partitions = tiered_partitions();
     while let Some(key) = partitions.choose(&mut client.rng).filter(|_| !shared.draining()) {
-        let (node, end) = (client.random_node(), shared.history.borrow().acked_end(key));
-        let mut scan = Scan { next: client.rng.random_range(0..=end), ..Scan::default() };
+        let node = client.random_node();
+        let next = shared.history.borrow().random_offset(key, &mut client.rng);
+        let mut scan = Scan { next, ..Scan::default() };
         while scan.advance(shared, &mut client, node, key).await && client.rng.random_bool(0.8) {}
         scan.check_aborted(shared, node, key);
     }

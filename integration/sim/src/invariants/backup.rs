@@ -71,6 +71,7 @@ impl Restore {
     ) -> Result<(), String> {
         let start = history.deleted_to(key);
         let acked = start..self.as_of.before.acked_ends.get(key).copied().unwrap_or(0);
+        let acked = source.records.keys().copied().filter(|offset| acked.contains(offset));
         for offset in acked.chain(copy.records.range(start..).map(|(offset, _)| *offset)) {
             let [expected, found] = [source, copy].map(|log| log.records.get(&offset).map(|record| record.value));
             if found != expected {

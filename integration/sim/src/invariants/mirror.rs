@@ -33,7 +33,8 @@ fn compare(original: &Replica, copy: &Replica, start: i64, complete: bool) -> Re
     let content = |replica: &Replica, offset| {
         replica.records.get(&offset).map_or((None, None), |record| (record.value, record.txn_role))
     };
-    if let Some(offset) = (start..end).find(|offset| content(original, *offset) != content(copy, *offset)) {
+    let offsets = original.records.keys().chain(copy.records.keys()).copied().filter(|at| (start..end).contains(at));
+    if let Some(offset) = offsets.filter(|offset| content(original, *offset) != content(copy, *offset)).min() {
         return Err(format!(
             "has {:?} at offset {offset}, but the source has {:?}",
             content(copy, offset),

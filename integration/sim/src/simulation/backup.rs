@@ -43,7 +43,7 @@ pub fn run_backup(seed: u64, options: Options) -> Report {
         shared.working.update(|working| working - 1);
         Ok(())
     });
-    let outcome = simulation.run_faults().and_then(|()| simulation.verify_restores(&restores.take()));
+    let outcome = simulation.run_faults_at_any_age(seed).and_then(|()| simulation.verify_restores(&restores.take()));
     Report::new(seed, &simulation.shared, simulation.sim.elapsed(), simulation.injections, outcome)
 }
 

@@ -45,15 +45,16 @@ pub fn run_damage(seed: u64, options: Options) -> Report {
     simulation.sim.client("clients", clients.count().map(|_| Ok(())));
     let schedule = Schedule::new(simulation.rng.random(), tiered_partitions());
     simulation.damage = Some(Schedule { has_moves, has_episodes: true, ..schedule });
-    let outcome =
-        simulation.run_faults().and_then(|()| simulation.lose_log_ends()).and_then(|()| simulation.verify()).and_then(
-            |()| {
-                let mut partitions = tiered_partitions();
-                partitions.push((BEST_EFFORT_TOPIC.to_owned(), 0));
-                let replicas = simulation.read_as_client(&partitions)?;
-                checks::check(&simulation.shared.history.borrow(), &replicas).into_iter().next().map_or(Ok(()), Err)
-            },
-        );
+    let outcome = simulation
+        .run_faults_at_any_age(seed)
+        .and_then(|()| simulation.lose_log_ends())
+        .and_then(|()| simulation.verify())
+        .and_then(|()| {
+            let mut partitions = tiered_partitions();
+            partitions.push((BEST_EFFORT_TOPIC.to_owned(), 0));
+            let replicas = simulation.read_as_client(&partitions)?;
+            checks::check(&simulation.shared.history.borrow(), &replicas).into_iter().next().map_or(Ok(()), Err)
+        });
     Report::new(seed, &simulation.shared, simulation.sim.elapsed(), simulation.injections, outcome)
 }
 

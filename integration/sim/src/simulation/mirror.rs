@@ -45,7 +45,7 @@ pub fn run_mirror(seed: u64, options: Options) -> Report {
         Ok(())
     });
     simulation.extra_load = EXTRA_LOAD;
-    let outcome = simulation.run_faults().and_then(|()| simulation.promote_and_verify());
+    let outcome = simulation.run_faults_at_any_age(seed).and_then(|()| simulation.promote_and_verify());
     let outcome = outcome.and_then(|()| simulation.fail_back(&TOPICS.map(str::to_owned), false).map(drop));
     Report::new(seed, &simulation.shared, simulation.sim.elapsed(), simulation.injections, outcome)
 }

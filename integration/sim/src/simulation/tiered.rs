@@ -37,7 +37,7 @@ const OTHER_CLIENTS: [&str; 4] = ["transactor", "transactor", "mover", "sharer"]
 /// Runs the tiered storage simulation for a seed.
 pub fn run_tiered(seed: u64, options: Options) -> Report {
     let mut simulation = Simulation::tiered(StdRng::seed_from_u64(seed), options, &OTHER_CLIENTS);
-    let outcome = simulation.run_faults().and_then(|()| simulation.verify_tiered().map(drop));
+    let outcome = simulation.run_faults_at_any_age(seed).and_then(|()| simulation.verify_tiered().map(drop));
     Report::new(seed, &simulation.shared, simulation.sim.elapsed(), simulation.injections, outcome)
 }
 
