@@ -3,7 +3,7 @@
 Python code imports this package. Other languages use its line protocol; see __main__.py.
 """
 
-from launcher.cluster import REPLICATED, Cluster
+from launcher.cluster import REPLICATED, SHORT_SESSION_MS, Cluster
 from launcher.node import ROOT, KafkaNode, Node, Settings, goatq_binary, write_properties
 from launcher.ports import reserve_address, reserve_port
 from launcher.process import Process, environment
@@ -12,6 +12,7 @@ from launcher.waiting import TIMEOUT_S, check, until
 __all__ = [
     "REPLICATED",
     "ROOT",
+    "SHORT_SESSION_MS",
     "TIMEOUT_S",
     "Cluster",
     "KafkaNode",

@@ -14,6 +14,8 @@ from launcher.waiting import TIMEOUT_S, check, until
 
 # Lets three nodes survive the loss of one.
 REPLICATED = {"default.replication.factor": "3", "min.insync.replicas": "2", "offsets.topic.num.partitions": "3"}
+# A lifetime for SASL sessions. goatQ renews them after half of it, and the other half allows for a busy machine.
+SHORT_SESSION_MS = 8000
 
 
 class Cluster:

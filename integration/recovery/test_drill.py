@@ -19,8 +19,6 @@ KEYS = "secrets.encryption.keys"
 OLD_KEY, NEW_KEY = secrets.token_hex(32), secrets.token_hex(32)
 SETTINGS = REPLICATED | {
     KEYS: OLD_KEY,
-    "sasl.enabled.mechanisms": "PLAIN,SCRAM-SHA-256",
-    "sasl.mechanism.inter.broker.protocol": "PLAIN",
     "transaction.state.log.num.partitions": "3",
     "group.initial.rebalance.delay.ms": "0",
 }

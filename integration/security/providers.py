@@ -52,12 +52,15 @@ qualify_shortname = ""
 class IdentityProvider:
     """Issues tokens to any client whose secret is "secret", and publishes the keys named in `published`."""
 
-    def __init__(self) -> None:
+    def __init__(self, lifetime: int = 3600) -> None:
         self.keys: dict[str, rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey] = {
             "RS256": rsa.generate_private_key(65537, 2048),
             "ES256": ec.generate_private_key(ec.SECP256R1()),
         }
         self.published = ["RS256"]
+        # The lifetime of the tokens from the endpoint, and how many it has issued.
+        self.lifetime = lifetime
+        self.issued = 0
 
     def token(self, algorithm: str = "RS256", lifetime: int = 3600, **claims: object) -> str:
         now = int(time.time())
@@ -87,7 +90,8 @@ class IdentityProvider:
                 form = self.rfile.read(int(self.headers["Content-Length"]))
                 client, secret = base64.b64decode(self.headers["Authorization"].split()[1]).decode().split(":")
                 if secret == "secret" and b"grant_type=client_credentials" in form:
-                    self.respond(200, {"access_token": provider.token(sub=client)})
+                    provider.issued += 1
+                    self.respond(200, {"access_token": provider.token(lifetime=provider.lifetime, sub=client)})
                 else:
                     self.respond(401, {"error": "invalid_client"})
 

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from launcher import reserve_port, write_properties
+from launcher import SHORT_SESSION_MS, reserve_port, write_properties
 from security.harness import (
     AUTHORIZER,
     GOATQ,
@@ -251,8 +251,20 @@ def test_delegation_tokens(broker, java, goatq, mechanism):
     assert hmac not in broker.node.output()
 
 
+def logins(node):
+    samples = (line.split() for line in node.get("/metrics").splitlines())
+    return sum(float(sample[-1]) for sample in samples if sample and "successful_authentication_total{" in sample[0])
+
+
+@pytest.fixture
+def short_tokens():
+    provider = IdentityProvider(lifetime=SHORT_SESSION_MS // 1000)
+    with provider.serve() as url:
+        yield SimpleNamespace(provider=provider, url=url)
+
+
 @pytest.mark.parametrize("mechanism", ["OAUTHBEARER", "GSSAPI"])
-def test_a_broker_logs_in_to_its_controller(broker, kdc, tmp_path_factory, mechanism):
+def test_a_broker_logs_in_to_its_controller_and_renews_its_session(short_tokens, kdc, tmp_path_factory, mechanism):
     port, controller_port = reserve_port(), reserve_port()
     shared = {
         "cluster.id": "goats-goats-goats-goaw",
@@ -264,8 +276,9 @@ def test_a_broker_logs_in_to_its_controller(broker, kdc, tmp_path_factory, mecha
         "sasl.mechanism.inter.broker.protocol": mechanism,
         "sasl.jaas.config": f"""{OAUTH} clientId=kafka clientSecret=secret;
             {KERBEROS} keyTab="{kdc}/kafka.keytab" principal="{SERVICE}";""",
-        "sasl.oauthbearer.token.endpoint.url": broker.token_url,
-        JWKS_URL: broker.token_url,
+        "sasl.oauthbearer.token.endpoint.url": short_tokens.url,
+        JWKS_URL: short_tokens.url,
+        "connections.max.reauth.ms": SHORT_SESSION_MS,
         "super.users": "User:kafka",
     }
 
@@ -275,9 +288,15 @@ def test_a_broker_logs_in_to_its_controller(broker, kdc, tmp_path_factory, mecha
 
     with (
         start(1, "controller", f"CONTROLLER://localhost:{controller_port}") as controller,
-        start(2, "broker", f"INTERNAL://localhost:{port}"),
+        start(2, "broker", f"INTERNAL://localhost:{port}") as node,
     ):
         assert "User:kafka" in controller.output()
+        if mechanism == "OAUTHBEARER":
+            issued = short_tokens.provider.issued
+            wait_until(lambda: short_tokens.provider.issued > issued, "a new token")
+        before = logins(controller)
+        wait_until(lambda: logins(controller) > before, "a new session")
+        node.wait_ready()
 
 
 def test_config_check_names_the_cause(tmp_path, kdc, stores):

@@ -30,6 +30,9 @@ pub const DEFAULT_COORDINATORS: [&str; 4] = [
     "share.coordinator.state.topic.num.partitions=50",
 ];
 
+/// Makes goatQ's own connections renew their SASL sessions every 2.5 seconds. A `Peer` does not renew its session.
+pub const SHORT_SESSIONS: &str = "connections.max.reauth.ms=5000";
+
 /// A node process that can be stopped and restarted with the same data and port.
 pub struct Node {
     folder: tempfile::TempDir,

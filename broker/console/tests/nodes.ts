@@ -195,6 +195,9 @@ export async function startCluster(roles: string[], settings: Settings = {}) {
         .replace("broker", `CLIENT://127.0.0.1:${client},INTERNAL://127.0.0.1:${internal}`)
         .replace("controller", `CONTROLLER://127.0.0.1:${controller}`),
       "listener.security.protocol.map": "CLIENT:SASL_PLAINTEXT,INTERNAL:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT",
+      // Not on CLIENT, because kcat cannot renew a session.
+      "listener.name.internal.connections.max.reauth.ms": 8000,
+      "listener.name.controller.connections.max.reauth.ms": 8000,
       "inter.broker.listener.name": "INTERNAL",
       "controller.listener.names": "CONTROLLER",
       "controller.quorum.voters": voters.join(),

@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from launcher import Cluster, Settings, until, write_properties
+from launcher import SHORT_SESSION_MS, Cluster, Settings, until, write_properties
 from sqs.testbed import Key, client, outcome, sqs_cluster
 
 ADMIN, PASSWORD = "admin", "admin-password"
@@ -10,11 +10,18 @@ LOGIN = f'org.apache.kafka.common.security.plain.PlainLoginModule required usern
 SETTINGS = {
     "listener.security.protocol.map": "PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT",
     "inter.broker.listener.name": "PLAINTEXT",
-    "sasl.enabled.mechanisms": "PLAIN",
+    # goatQ's nodes, mirrors and commands use PLAIN. Stock clients use SCRAM, whose sessions do not end.
+    "sasl.enabled.mechanisms": "PLAIN,SCRAM-SHA-256",
+    "listener.name.plaintext.plain.connections.max.reauth.ms": SHORT_SESSION_MS,
+    "listener.name.controller.connections.max.reauth.ms": SHORT_SESSION_MS,
+    "sasl.mechanism.inter.broker.protocol": "PLAIN",
     "sasl.mechanism.controller.protocol": "PLAIN",
     "sasl.jaas.config": f'{LOGIN} user_{ADMIN}="{PASSWORD}";',
     "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "super.users": f"User:{ADMIN}",
+}
+SCRAM_ADMIN = {
+    "listener.name.plaintext.scram-sha-256.sasl.jaas.config": f'ScramLoginModule required user_{ADMIN}="{PASSWORD}";'
 }
 CLIENT = {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN"}
 
@@ -28,7 +35,9 @@ def secured_cluster(folder: Path, settings: Settings, size: int) -> Cluster:
 
 
 def librdkafka_settings(cluster: Cluster) -> dict[str, str]:
-    return CLIENT | {"bootstrap.servers": cluster.bootstrap, "sasl.username": ADMIN, "sasl.password": PASSWORD}
+    """Returns the super user's settings for a cluster with SCRAM_ADMIN."""
+    login = {"sasl.mechanism": "SCRAM-SHA-256", "sasl.username": ADMIN, "sasl.password": PASSWORD}
+    return CLIENT | login | {"bootstrap.servers": cluster.bootstrap}
 
 
 def await_outcome(cluster: Cluster, key: Key, expected: str) -> None:

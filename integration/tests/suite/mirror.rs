@@ -7,7 +7,7 @@ mod gaps;
 use std::process::Command;
 
 use goatq_integration::cluster::{create_topic, send_request, wait_until};
-use goatq_integration::node::{Node, binary, free_port};
+use goatq_integration::node::{Node, SHORT_SESSIONS, binary, free_port};
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::*;
 use goatq_protocol::record::{BatchBuilder, BatchOptions, NewRecord};
@@ -189,7 +189,7 @@ fn mistakes_are_named_and_credentials_stay_hidden() {
     let users = "sasl.jaas.config=PlainLoginModule required user_mirror=\"s3cret-right\";";
     let source = Node::start_with_listener(
         Some(&format!("SASL_PLAINTEXT://{address}")),
-        &["sasl.enabled.mechanisms=PLAIN", users],
+        &["sasl.enabled.mechanisms=PLAIN", users, SHORT_SESSIONS],
     )
     .unwrap();
     wait_ready(&source);

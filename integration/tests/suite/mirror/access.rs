@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::process::Command;
 
 use goatq_integration::cluster::{send_request, wait_until};
-use goatq_integration::node::{Node, binary, free_port};
+use goatq_integration::node::{Node, SHORT_SESSIONS, binary, free_port};
 use goatq_protocol::message::DescribeAclsRequest;
 
 use super::{ONE_SHARD, create, fails, goatq, start, succeeds, wait_for};
@@ -156,7 +156,11 @@ fn a_standby_copies_users_quotas_and_group_configs_on_request() {
 #[test]
 fn a_reference_is_stored_unresolved_and_needs_the_brokers_consent() {
     let address = format!("127.0.0.1:{}", free_port().unwrap());
-    let users = ["sasl.enabled.mechanisms=PLAIN", "sasl.jaas.config=PlainLoginModule required user_m=\"s3cret\";"];
+    let users = [
+        "sasl.enabled.mechanisms=PLAIN",
+        "sasl.jaas.config=PlainLoginModule required user_m=\"s3cret\";",
+        SHORT_SESSIONS,
+    ];
     let source = Node::start_with_listener(Some(&format!("SASL_PLAINTEXT://{address}")), &users).unwrap();
     wait_ready(&source);
     succeeds(&source, "topic create t");

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use goatq_integration::client;
 use goatq_integration::cluster::{CLUSTER_ID, Cluster, create_topic, quorum, wait_for_brokers, wait_until};
 use goatq_integration::ledger::Ledger;
-use goatq_integration::node::{Node, free_ports};
+use goatq_integration::node::{Node, SHORT_SESSIONS, free_ports};
 use goatq_integration::peer::Peer;
 use goatq_integration::workload::{Writer, read_all};
 use goatq_protocol::ErrorCode;
@@ -64,7 +64,7 @@ impl Topology {
             &format!("sasl.jaas.config=PlainLoginModule {login} user_eve=\"secret\"; ScramLoginModule {login};"),
             &format!("sasl.mechanism.controller.protocol={mechanism}"),
             &format!("sasl.mechanism.inter.broker.protocol={mechanism}"),
-            "connections.max.reauth.ms=3000",
+            SHORT_SESSIONS,
         ];
         self.start(id, &settings)
     }
@@ -100,8 +100,11 @@ fn nodes_replicate_over_sasl_and_renew_their_sessions() {
         let topology = Topology::new("SASL_PLAINTEXT");
         let nodes = [1, 2].map(|id| topology.start_as(id, mechanism, ("node", "node-password")));
         let started = std::time::Instant::now();
-        replicate(&nodes, || started.elapsed().as_secs() >= 5);
+        replicate(&nodes, || started.elapsed().as_secs() >= 6);
         assert!(nodes.iter().all(|node| !node.log().contains("node-password")));
+        for node in &nodes {
+            assert!(!node.log().contains("has correlation id"), "{}", node.log());
+        }
         // The broker polls. It is not taken for silent while it runs, and is as soon as it freezes.
         assert!(!nodes[0].log().contains("it was silent"), "{}", nodes[0].log());
         nodes[1].signal(rustix::process::Signal::STOP).unwrap();
