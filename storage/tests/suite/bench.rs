@@ -143,6 +143,14 @@ impl Bench {
         })
     }
 
+    /// Moves the start of a new log.
+    pub(crate) fn starting_at(self, start: i64) -> Bench {
+        if start > 0 {
+            self.log.truncate_fully_and_start_at(start).unwrap();
+        }
+        Bench { start, ..self }
+    }
+
     /// Shuts the log down in the given way and reopens it.
     pub(crate) fn reopen(self, end: End) -> Result<Bench, OpenError> {
         if end == End::Clean {

@@ -14,6 +14,7 @@ mod workload;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+use crate::age::Age;
 use crate::bench;
 use crate::seeds;
 
@@ -34,6 +35,11 @@ fn has_journal(seed: u64) -> bool {
 /// Enables batches large enough for direct writes for half of the seeds.
 fn has_large_batches(seed: u64) -> bool {
     !REGRESSION_SEEDS.contains(&seed) && seed % 8 >= 4
+}
+
+/// The regression seeds need a new log.
+fn age(seed: u64) -> Age {
+    if REGRESSION_SEEDS.contains(&seed) { Age::default() } else { Age::of(seed) }
 }
 
 #[test]

@@ -23,8 +23,9 @@ use goatq_storage::health::Reserve;
 use goatq_storage::io::sim::SimDisk;
 use goatq_storage::log::{AppendOptions, CompactOptions, Log, Origin};
 use goatq_storage::log_dir::{LogDir, LogDirConfig, LogRequest};
-use rand::{RngExt, SeedableRng, rngs::StdRng};
+use rand::{Rng, RngExt, SeedableRng, rngs::StdRng};
 
+use crate::age::{Age, wide_gap};
 use crate::seeds;
 
 const DIR: &str = "/data";
@@ -59,6 +60,7 @@ struct Simulation {
     limits: JournalLimits,
     topics: BTreeMap<&'static str, Topic>,
     rng: StdRng,
+    age: Age,
     count: u128,
     now_ms: i64,
     total: JournalStats,
@@ -139,7 +141,7 @@ impl Simulation {
         let dir = open(&disk, limits);
         let topics = BTreeMap::new();
         let total = JournalStats::default();
-        Simulation { disk, dir, limits, topics, rng, count: 0, now_ms: 0, total, replays: 0 }
+        Simulation { disk, dir, limits, topics, rng, age: Age::of(seed), count: 0, now_ms: 0, total, replays: 0 }
     }
 
     fn random_topic(&mut self) -> Option<(&'static str, Arc<Log>)> {
@@ -174,8 +176,14 @@ impl Simulation {
         let padding = [0, 20, 300, 300, 9000][self.rng.random_range(0..5)];
         let value = format!("{name} {:0padding$}", self.count);
         let key = format!("k{}", self.rng.random_range(0..3));
-        let options = AppendOptions { leader_epoch: 0, origin: Origin::Client, now_ms: self.now_ms };
-        let done = log.append(vec![batch(self.now_ms, &key, &value)], options).unwrap();
+        let leader_epoch = self.age.leader_epoch;
+        let mut options = AppendOptions { leader_epoch, origin: Origin::Client, now_ms: self.now_ms };
+        let mut batch = batch(self.now_ms, &key, &value);
+        if self.age.is_old() && self.rng.random_bool(0.1) {
+            batch.assign(log.log_end_offset() + wide_gap(self.rng.next_u64()), leader_epoch).unwrap();
+            options.origin = Origin::Replication;
+        }
+        let done = log.append(vec![batch], options).unwrap();
         let topic = self.topics.get_mut(name).unwrap();
         topic.values.insert(done.base_offset, value);
         topic.end = done.last_offset + 1;

@@ -6,6 +6,7 @@ mod deletion;
 mod descriptors;
 mod free_space;
 mod journal_files;
+mod jumps;
 mod loss;
 mod moves;
 mod truncation;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use goatq_protocol::record::{Batch, Record};
+use goatq_protocol::record::{Batch, Record, add_sequence};
 
 /// The role of a batch in transactions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -166,7 +166,7 @@ impl Model {
         let mut last = BTreeMap::new();
         for entry in self.batches.values() {
             if let (Some((producer, sequence)), Kind::Data { .. }) = (entry.producer, entry.kind) {
-                last.insert(producer, sequence + entry.records.len() as i32 - 1);
+                last.insert(producer, add_sequence(sequence, entry.records.len() as i32 - 1));
             }
         }
         last

@@ -6,7 +6,7 @@ use std::{
     task::{Context, Waker},
 };
 
-use goatq_protocol::record::{Batch, BatchOptions, control::EndTxnMarker};
+use goatq_protocol::record::{Batch, BatchOptions, add_sequence, control::EndTxnMarker};
 use goatq_storage::commit::group_commit::Syncable;
 use goatq_storage::commit::journal::JournalLimits;
 use goatq_storage::config::{CacheLimits, CleanupPolicy, Durability, LogConfig};
@@ -20,6 +20,7 @@ use super::{
     check::check,
     model::{Kind, Model},
 };
+use crate::age::{Age, wide_gap};
 
 /// Counts the scenarios exercised, so that the test fails if it stops covering one.
 #[derive(Clone, Copy, Debug, Default)]
@@ -42,6 +43,8 @@ pub(crate) struct Coverage {
     rewritten: u64,
     blocks_written: u64,
     route_changes: u64,
+    jumps: u64,
+    wrapped_sequences: u64,
 }
 
 impl Coverage {
@@ -65,6 +68,8 @@ impl Coverage {
             (&mut self.rewritten, other.rewritten),
             (&mut self.blocks_written, other.blocks_written),
             (&mut self.route_changes, other.route_changes),
+            (&mut self.jumps, other.jumps),
+            (&mut self.wrapped_sequences, other.wrapped_sequences),
         ];
         pairs.into_iter().for_each(|(sum, more)| *sum += more);
     }
@@ -89,13 +94,15 @@ impl Coverage {
             self.rewritten,
             self.blocks_written,
             self.route_changes,
+            self.jumps,
+            self.wrapped_sequences,
         ];
         assert!(all.iter().all(|count| *count > 0), "a scenario is no longer exercised: {self:?}");
     }
 }
 
 /// A producer and its unacknowledged batches.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Producer {
     next_sequence: i32,
     /// Up to five unacknowledged batches with their offsets, oldest first.
@@ -107,6 +114,7 @@ struct Simulation {
     model: Model,
     producers: BTreeMap<i64, Producer>,
     epoch: i32,
+    age: Age,
     compacts: bool,
     /// The log is a follower: appends are replicated, offsets have gaps, and the tail may be truncated.
     is_follower: bool,
@@ -186,15 +194,18 @@ pub(crate) fn run_seed(seed: u64, verbose: bool, (journaled, big): (bool, bool),
     let compacts = config.cleanup_policy.compact;
     let mut journal_rng = StdRng::seed_from_u64(!seed);
     let journal = if journaled { small_journal(&mut journal_rng) } else { JournalLimits::NONE };
-    let bench = Bench::with_journal(rng.next_u64(), config, limits, journal);
+    let age = super::age(seed);
+    let bench = Bench::with_journal(rng.next_u64(), config, limits, journal).starting_at(age.offset);
+    let producer = |id| (id, Producer { next_sequence: age.sequence, in_flight: Vec::new() });
     if let Some(path_part) = early_ack {
         bench.disk.set_early_ack(path_part);
     }
     let mut simulation = Simulation {
         bench: Some(bench),
-        model: Model::default(),
-        producers: (0..rng.random_range(1..4)).map(|id| (id, Producer::default())).collect(),
-        epoch: 0,
+        model: Model { end: age.offset, max_start: age.offset, ..Model::default() },
+        producers: (0..rng.random_range(1..4)).map(producer).collect(),
+        epoch: age.leader_epoch,
+        age,
         compacts,
         is_follower: !compacts && rng.random_bool(0.3),
         churns,
@@ -312,7 +323,7 @@ impl Simulation {
         let transactional = self.model.open_txns().contains_key(&id) || self.rng.random_bool(0.2);
         let options = BatchOptions {
             producer_id: id,
-            producer_epoch: 0,
+            producer_epoch: self.age.producer_epoch,
             base_sequence: self.producers[&id].next_sequence,
             transactional,
             ..BatchOptions::default()
@@ -325,7 +336,11 @@ impl Simulation {
         let mut batches = Vec::new();
         let mut next = self.model.end;
         for _ in 0..self.rng.random_range(1..4) {
-            let gap = if self.rng.random_bool(0.1) { self.rng.random_range(1..20) } else { 0 };
+            let mut gap = if self.rng.random_bool(0.1) { self.rng.random_range(1..20) } else { 0 };
+            if self.age.is_old() && self.rng.random_bool(0.15) {
+                gap = wide_gap(self.rng.next_u64());
+                self.coverage.jumps += u64::from(gap > 1 << 31);
+            }
             let mut batch = self.new_batch(BatchOptions::default());
             batch.assign(next + gap, self.epoch).unwrap();
             next = batch.header().next_offset();
@@ -382,7 +397,8 @@ impl Simulation {
 
     fn sent(&mut self, batch: Batch, producer: Option<i64>, base_offset: i64) {
         let Some(state) = producer.and_then(|id| self.producers.get_mut(&id)) else { return };
-        state.next_sequence += batch.header().record_count;
+        state.next_sequence = add_sequence(state.next_sequence, batch.header().record_count);
+        self.coverage.wrapped_sequences += u64::from(state.next_sequence < batch.header().base_sequence);
         state.in_flight.push((batch, base_offset));
     }
 
@@ -505,7 +521,7 @@ impl Simulation {
     fn end_txn_of(&mut self, producer: i64) {
         let commit = self.rng.random_bool(0.5);
         let marker = EndTxnMarker { committed: commit, coordinator_epoch: 0 };
-        let batch = marker.to_batch(producer, 0, self.bench().now_ms).unwrap();
+        let batch = marker.to_batch(producer, self.age.producer_epoch, self.bench().now_ms).unwrap();
         let options =
             AppendOptions { leader_epoch: self.epoch, origin: Origin::Coordinator, now_ms: self.bench().now_ms };
         let done = self.bench().log.append(vec![batch.clone()], options);
@@ -613,6 +629,13 @@ impl Simulation {
         self.coverage.blocks_written += stats.blocks_written;
         self.coverage.route_changes += bench.commit.route_changes();
         let staged = bench.log.staged_bytes();
+        // A jump replaces an empty first segment, and the log then reopens at its first batch.
+        let start = bench.log.log_start_offset();
+        let first = self.model.batches.iter().find(|(_, entry)| entry.last_offset >= start).map(|(base, _)| *base);
+        let first_segment = bench.log.segment_spans()[0].0.start;
+        if first.is_none_or(|first| first_segment <= first) {
+            self.model.max_start = self.model.max_start.max(first_segment);
+        }
         let bench = bench.reopen(end).unwrap();
         self.coverage.replayed += bench.replayed.frames;
         self.coverage.rewritten += bench.replayed.bytes;
@@ -641,7 +664,7 @@ impl Simulation {
             // Acknowledged batches were lost, so the producers resume after their last surviving batch.
             let last: BTreeMap<i64, i32> = self.model.last_sequences().into_iter().collect();
             for (id, producer) in &mut self.producers {
-                let next_sequence = last.get(id).map_or(0, |last| last + 1);
+                let next_sequence = last.get(id).map_or(0, |last| add_sequence(*last, 1));
                 *producer = Producer { next_sequence, in_flight: Vec::new() };
             }
         }

@@ -14,6 +14,7 @@ use goatq_storage::{
 use proptest::prelude::*;
 
 use super::bench::{Bench, End, batch, batches_of, wait};
+use crate::age::{Age, wide_gap};
 use simulation::{Simulation, Step};
 
 fn config() -> LogConfig {
@@ -42,6 +43,7 @@ fn step() -> impl Strategy<Value = Step> {
             .prop_map(|(id, records, txn, skew)| Step::Produce { id, records, txn, skew }),
         4 => (0..3_i64, any::<bool>(), prop::bool::weighted(0.2))
             .prop_map(|(id, commit, bump)| Step::End { id, commit, bump }),
+        2 => (records(), any::<u64>()).prop_map(|(records, seed)| Step::Copy { records, gap: wide_gap(seed) }),
         4 => Just(Step::Sync),
         1 => Just(Step::Checkpoint),
         2 => (1..60_i64).prop_map(Step::Wait),
@@ -59,7 +61,7 @@ proptest! {
 
     #[test]
     fn a_compacted_log_matches_the_model(seed: u64, steps in proptest::collection::vec(step(), 1..120)) {
-        let mut simulation = Simulation::new(seed, config());
+        let mut simulation = Simulation::aged(seed, config(), Age::of(seed));
         for step in steps {
             simulation.step(step);
         }
@@ -74,7 +76,7 @@ proptest! {
 
     #[test]
     fn a_power_cut_at_any_operation_loses_nothing(seed: u64, steps in proptest::collection::vec(step(), 20..60)) {
-        let mut simulation = Simulation::new(seed, config());
+        let mut simulation = Simulation::aged(seed, config(), Age::of(seed));
         for step in steps {
             simulation.step(step);
         }

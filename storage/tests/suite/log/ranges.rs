@@ -67,7 +67,9 @@ fn config() -> LogConfig {
 /// Generates batches as record size, record count and preceding offset gap.
 fn batches() -> impl Strategy<Value = Vec<(usize, usize, i64)>> {
     let gap = prop_oneof![4 => Just(0_i64), 1 => 1..50_i64];
-    prop::collection::vec((prop_oneof![0..60_usize, 0..2_000_usize], 1..4_usize, gap), 1..60)
+    let old_gap = prop_oneof![4 => gap.clone(), 1 => any::<u64>().prop_map(crate::age::wide_gap)];
+    let with_gaps = |gap| prop::collection::vec((prop_oneof![0..60_usize, 0..2_000_usize], 1..4_usize, gap), 1..60);
+    prop_oneof![with_gaps(gap.boxed()), with_gaps(old_gap.boxed())]
 }
 
 /// Generates read requests, with offsets in thousandths of the log end offset.
@@ -76,7 +78,7 @@ fn read_request() -> impl Strategy<Value = (i64, usize, i64, bool)> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(32))]
+    #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
     fn a_range_matches_its_batches(

@@ -164,7 +164,9 @@ impl Simulation {
     fn check_reads(&self, batches: &[Batch], records: &[Record]) {
         let log = self.log();
         let (start, end) = (log.log_start_offset(), log.log_end_offset());
-        for offset in (start..end).step_by(3) {
+        let appended = self.model.records.iter().step_by(3).map(|record| record.offset);
+        let beside = batches.iter().flat_map(|batch| [batch.header().base_offset - 1, batch.header().next_offset()]);
+        for offset in appended.chain(beside).chain([start]).filter(|offset| (start..end).contains(offset)) {
             let slice = log.read(offset, 1, i64::MAX, true).unwrap();
             let found = batches_of(&wait(slice.load()).unwrap()).first().map(|batch| batch.header().base_offset);
             let expected = batches.iter().find(|batch| batch.header().last_offset() >= offset);

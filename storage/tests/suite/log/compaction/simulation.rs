@@ -2,7 +2,9 @@
 
 use std::{path::Path, sync::Arc};
 
-use goatq_protocol::record::{Batch, BatchBuilder, BatchOptions, Compression, NewRecord, control::EndTxnMarker};
+use goatq_protocol::record::{
+    Batch, BatchBuilder, BatchOptions, Compression, NewRecord, add_sequence, control::EndTxnMarker,
+};
 use goatq_storage::commit::group_commit::{GroupCommit, NoListener};
 use goatq_storage::config::{CacheLimits, LogConfig};
 use goatq_storage::error::LogError;
@@ -16,6 +18,7 @@ use super::{
     model::{Appended, Change, ExpectedProducer, Model},
     trip_disk::CrashImageDisk,
 };
+use crate::age::Age;
 
 /// A key and a value, each identified by a number.
 pub(super) type Pair = (Option<u8>, Option<u8>);
@@ -23,6 +26,7 @@ pub(super) type Pair = (Option<u8>, Option<u8>);
 #[derive(Clone, Debug)]
 pub(super) enum Step {
     Append { records: Vec<Pair>, codec: u8, skew: i64 },
+    Copy { records: Vec<Pair>, gap: i64 },
     Produce { id: i64, records: Vec<Pair>, txn: bool, skew: i64 },
     End { id: i64, commit: bool, bump: bool },
     Sync,
@@ -40,6 +44,7 @@ pub(super) struct Simulation {
     commit: GroupCommit,
     log: Arc<Log>,
     config: LogConfig,
+    age: Age,
     start: i64,
     first_dirty: i64,
     pub(super) now_ms: i64,
@@ -73,18 +78,23 @@ fn open(
 
 impl Simulation {
     pub(super) fn new(seed: u64, config: LogConfig) -> Simulation {
+        Simulation::aged(seed, config, Age::default())
+    }
+
+    pub(super) fn aged(seed: u64, config: LogConfig, age: Age) -> Simulation {
         let sim = SimDisk::new(seed);
         sim.create_dir_all(Path::new("/logs")).unwrap();
         sim.sync_dir(Path::new("/")).unwrap();
         let (disk, checkpoints) = (CrashImageDisk::new(sim), Arc::new(MemoryCheckpoints::default()));
-        let (commit, log) = open(&disk, &checkpoints, &config, (0, 0), true, 1_000);
+        let (commit, log) = open(&disk, &checkpoints, &config, (age.offset, 0), true, 1_000);
         Simulation {
             disk,
             checkpoints,
             commit,
             log,
             config,
-            start: 0,
+            age,
+            start: age.offset,
             first_dirty: 0,
             now_ms: 1_000,
             model: Model::default(),
@@ -101,6 +111,15 @@ impl Simulation {
                 let compression = Compression::ALL[usize::from(codec) * 2];
                 let options = BatchOptions { compression, ..BatchOptions::default() };
                 self.append(options, &records, skew);
+            }
+            Step::Copy { records, gap } => {
+                let base_offset = self.log.log_end_offset() + if self.age.is_old() { gap } else { 0 };
+                let partition_leader_epoch = self.age.leader_epoch;
+                self.append(
+                    BatchOptions { base_offset, partition_leader_epoch, ..BatchOptions::default() },
+                    &records,
+                    0,
+                );
             }
             Step::Produce { id, records, txn, skew } => self.produce(id, &records, txn, skew),
             Step::End { id, commit, bump } => self.end(id, commit, bump),
@@ -140,11 +159,12 @@ impl Simulation {
     }
 
     fn options(&self, origin: Origin) -> AppendOptions {
-        AppendOptions { leader_epoch: 0, origin, now_ms: self.now_ms }
+        AppendOptions { leader_epoch: self.age.leader_epoch, origin, now_ms: self.now_ms }
     }
 
     fn append(&mut self, options: BatchOptions, records: &[Pair], skew: i64) {
         let txn = options.transactional.then_some(options.producer_id);
+        let origin = if options.base_offset > 0 { Origin::Replication } else { Origin::Client };
         let mut builder = BatchBuilder::new(options);
         let mut appended = Vec::new();
         for (index, (key, value)) in (0_i64..).zip(records) {
@@ -155,7 +175,7 @@ impl Simulation {
             builder.push(new).unwrap();
             appended.push(Appended { offset: index, timestamp, key, value, txn, marker: None, seen_ms: None });
         }
-        let done = self.log.append(vec![builder.build_batch().unwrap()], self.options(Origin::Client)).unwrap();
+        let done = self.log.append(vec![builder.build_batch().unwrap()], self.options(origin)).unwrap();
         assert!(!done.duplicate);
         appended.iter_mut().for_each(|record| record.offset += done.base_offset);
         self.model.records.extend(appended);
@@ -163,20 +183,24 @@ impl Simulation {
 
     fn produce(&mut self, id: i64, records: &[Pair], txn: bool, skew: i64) {
         let producer = self.model.producers().get(&id).copied();
-        let mut producer = producer.unwrap_or(ExpectedProducer { epoch: 0, last_sequence: -1, txn_start: -1 });
+        let mut producer = producer.unwrap_or(ExpectedProducer {
+            epoch: self.age.producer_epoch,
+            last_sequence: self.age.sequence - 1,
+            txn_start: -1,
+        });
         if producer.txn_start >= 0 && !txn {
             return;
         }
         let options = BatchOptions {
             producer_id: id,
             producer_epoch: producer.epoch,
-            base_sequence: producer.last_sequence + 1,
+            base_sequence: add_sequence(producer.last_sequence, 1),
             transactional: txn,
             ..BatchOptions::default()
         };
         let base_offset = self.log.log_end_offset();
         self.append(options, records, skew);
-        producer.last_sequence += records.len() as i32;
+        producer.last_sequence = add_sequence(producer.last_sequence, records.len() as i32);
         if txn && producer.txn_start < 0 {
             producer.txn_start = base_offset;
         }
@@ -238,7 +262,7 @@ impl Simulation {
             End::Clean | End::Kill => self.disk.sim.restart(),
         };
         // Without snapshots, the state of producers whose batches were deleted cannot be recovered.
-        if lose_snapshots && self.log.log_start_offset() == 0 {
+        if lose_snapshots && self.log.log_start_offset() == self.age.offset {
             for entry in sim.list(&dir()).unwrap().iter().filter(|entry| entry.name.ends_with(".snapshot")) {
                 sim.remove_file(&dir().join(&entry.name)).unwrap();
             }
