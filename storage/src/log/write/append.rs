@@ -298,6 +298,8 @@ impl Log {
             state.uncheckpointed.push(old.segment.clone());
             state.sealed.insert(old.segment.base_offset, old.segment);
         } else {
+            // After a truncation into it, a checkpoint would create its files again.
+            state.uncheckpointed.retain(|other| !Arc::ptr_eq(other, &old.segment));
             // The old segment is empty: the batch's offsets were too far above its base offset. A crash must keep
             // one of the two.
             let removed = dir.sync_now().and_then(|()| old.segment.remove());

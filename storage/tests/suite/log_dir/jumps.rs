@@ -158,6 +158,18 @@ fn a_batch_with_more_offsets_than_its_segment_has_left_follows_a_narrow_gap() {
     assert_eq!(intact_offsets(&open_log(&disk.crash()).1), [0, BILLION]);
 }
 
+#[test]
+fn an_emptied_segment_that_a_jump_replaces_does_not_return() {
+    let disk = SimDisk::new(1);
+    let (_dir, log) = open_log(&disk);
+    log.append(vec![unique(0), unique(3 * BILLION)], REPLICATED).unwrap();
+    log.truncate_to(0).unwrap();
+    log.append(vec![unique(6 * BILLION)], REPLICATED).unwrap();
+    log.checkpoint(0).unwrap();
+    assert!(!disk.exists(&segment(0)).unwrap());
+    assert_eq!(intact_offsets(&open_log(&disk.crash()).1), [6 * BILLION]);
+}
+
 /// Base offsets, each with the offsets of its records.
 type Layout = &'static [(i64, &'static [i64])];
 
