@@ -45,6 +45,12 @@ final class Switch {
     private static final int RECORD_BYTES = 8 << 10;
     private static final ConfigResource PLAIN = new ConfigResource(ConfigResource.Type.TOPIC, "plain");
     private static final AclBinding REVOKED = acl("former", ResourceType.TOPIC, "plain", AclOperation.WRITE);
+    static final List<AclBinding> MIRROR_RIGHTS = List.of(
+        acl("mirror", ResourceType.TOPIC, "*", AclOperation.READ),
+        acl("mirror", ResourceType.TOPIC, "*", AclOperation.DESCRIBE_CONFIGS),
+        acl("mirror", ResourceType.GROUP, "*", AclOperation.DESCRIBE),
+        acl("mirror", ResourceType.TRANSACTIONAL_ID, "*", AclOperation.DESCRIBE),
+        acl("mirror", ResourceType.CLUSTER, "kafka-cluster", AclOperation.DESCRIBE));
 
     private final Testbed bed;
     private final String secureAddress;
@@ -56,6 +62,7 @@ final class Switch {
     private final List<Records.Digest> consumed = new ArrayList<>();
     private KafkaProducer<byte[], byte[]> producer;
     private KafkaProducer<byte[], byte[]> transactional;
+    private OldTopic old;
     private long sent;
     private volatile boolean underLoad = true;
 
@@ -101,7 +108,7 @@ final class Switch {
         System.exit(0);
     }
 
-    private static AclBinding acl(String user, ResourceType type, String name, AclOperation operation) {
+    static AclBinding acl(String user, ResourceType type, String name, AclOperation operation) {
         return new AclBinding(new ResourcePattern(type, name, PatternType.LITERAL),
             new AccessControlEntry("User:" + user, "*", operation, AclPermissionType.ALLOW));
     }
@@ -145,17 +152,14 @@ final class Switch {
         var scram = new ScramCredentialInfo(ScramMechanism.SCRAM_SHA_256, 4096);
         kafka.alterUserScramCredentials(List.of(new UserScramCredentialUpsertion("mirror", scram, PASSWORD)))
             .all().get();
-        kafka.createAcls(List.of(REVOKED,
-            acl("mirror", ResourceType.TOPIC, "*", AclOperation.READ),
-            acl("mirror", ResourceType.TOPIC, "*", AclOperation.DESCRIBE_CONFIGS),
-            acl("mirror", ResourceType.GROUP, "*", AclOperation.DESCRIBE),
-            acl("mirror", ResourceType.TRANSACTIONAL_ID, "*", AclOperation.DESCRIBE),
-            acl("mirror", ResourceType.CLUSTER, "kafka-cluster", AclOperation.DESCRIBE))).all().get();
+        kafka.createAcls(MIRROR_RIGHTS).all().get();
+        kafka.createAcls(List.of(REVOKED)).all().get();
         Testbed.createTopic(kafka, "plain", 6, Map.of());
         Testbed.createTopic(kafka, "transactional", 3, Map.of());
         Testbed.createTopic(kafka, "emptied", 1, Map.of());
         Testbed.createTopic(kafka, "compacted", 3,
             Map.of("cleanup.policy", "compact", "segment.bytes", "" + Math.max(1 << 20, bed.bytes / 200)));
+        old = new OldTopic(bed, kafka, "old", Map.of());
         openProducers(bed.kafka);
         producer.send(record("emptied"));
         while (sent * RECORD_BYTES < bed.bytes) {
@@ -220,6 +224,13 @@ final class Switch {
         Testbed.until("node 0 is in sync", () -> goatq.describeTopics(goatq.listTopics().names().get())
             .allTopicNames().get().values().stream().flatMap(topic -> topic.partitions().stream())
             .allMatch(partition -> partition.isr().size() == 3));
+        // The plain topic would more than double the time.
+        var report = bed.compare(0, bed.goatq, "--with-cluster", secureAddress, "--with-config", config,
+            "--exclude-topics", "plain");
+        for (var kind : List.of("topics", "records", "acls")) {
+            Testbed.check(report.path("compared").path(kind).asInt() > 0, report);
+        }
+        Testbed.report("compared under load: %s", report);
         var early = bed.mirror("promote", "m", "--dry-run");
         Testbed.check(!early.path("blockers").isEmpty(), "the checks passed under load: " + early);
         underLoad = false;
@@ -274,7 +285,7 @@ final class Switch {
         Testbed.check(config.get("retention.ms").source() != ConfigEntry.ConfigSource.DYNAMIC_TOPIC_CONFIG, config);
         Testbed.until("Kafka has written its abort marker", () ->
             Testbed.total(kafka, "transactional") >= Testbed.total(goatq, "transactional"));
-        for (var topic : List.of("plain", "compacted", "transactional", "emptied", "later")) {
+        for (var topic : List.of("plain", "compacted", "transactional", "emptied", "later", old.name)) {
             for (var spec : List.of(OffsetSpec.earliest(), OffsetSpec.latest())) {
                 var expected = Testbed.offsets(kafka, topic, spec);
                 var found = Testbed.offsets(goatq, topic, spec);
@@ -284,6 +295,7 @@ final class Switch {
     }
 
     private void compareRecords() throws Exception {
+        old.checkWhole(bed.goatq, "after the promotion");
         for (var view : List.of("plain read_uncommitted", "transactional read_uncommitted",
                 "transactional read_committed", "compacted read_uncommitted")) {
             var words = view.split(" ");

@@ -7,6 +7,7 @@ import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
 import java.util.concurrent.Callable;
 import java.util.concurrent.ExecutionException;
 import java.util.stream.Collectors;
@@ -31,6 +32,8 @@ final class Testbed {
     /** The bootstrap addresses, once the servers have started. */
     String kafka;
     String goatq;
+    /** The SASL_PLAINTEXT listener of one goatQ node, if they have one. */
+    String goatqSasl;
     /** The process ids of the goatQ nodes at their first start. */
     final List<String> pids = new ArrayList<>();
     private final String binary = System.getenv("GOATQ");
@@ -126,9 +129,20 @@ final class Testbed {
 
     /** Starts an empty goatQ cluster, in place of any earlier one. */
     Admin startGoatq(String settings) throws Exception {
+        return startGoatq(settings, false);
+    }
+
+    Admin startGoatq(String settings, boolean withSasl) throws Exception {
         var ids = IntStream.range(0, nodes.size()).mapToObj(String::valueOf).collect(Collectors.joining(","));
         var majority = "min.insync.replicas=" + (nodes.size() / 2 + 1);
         goatq = String.join(",", launcher.call("cluster", "goatq", "goatq", ids, "http.listener=", majority, settings));
+        if (withSasl) {
+            for (var node : nodes) {
+                goatqSasl = reserveAddress();
+                var listeners = launcher.call("get", node, "listeners").get(0);
+                launcher.call("set", node, "listeners=" + listeners + ",SASL_PLAINTEXT://" + goatqSasl);
+            }
+        }
         pids.clear();
         nodes.forEach(node -> pids.addAll(launcher.call("start", node)));
         var admin = Admin.create(Map.of("bootstrap.servers", goatq));
@@ -142,21 +156,27 @@ final class Testbed {
 
     /** Runs {@code goatq mirror} and returns its JSON output, which may report problems. */
     JsonNode mirror(String... arguments) throws Exception {
-        return run(List.of(binary, "mirror"), arguments, 1);
+        return run(List.of(binary, "mirror"), arguments, goatq, Set.of(0, 1));
     }
 
     /** Runs a {@code goatq} command that must succeed, and returns its JSON output. */
     JsonNode run(String... arguments) throws Exception {
-        return run(List.of(binary), arguments, 0);
+        return run(List.of(binary), arguments, goatq, Set.of(0));
     }
 
-    private JsonNode run(List<String> program, String[] arguments, int maxStatus) throws Exception {
+    /** Runs {@code goatq cluster compare}, which must exit with this status. A busy machine may delay a mirror. */
+    JsonNode compare(int status, String servers, String... arguments) throws Exception {
+        return run(List.of(binary, "cluster", "compare", "--wait", "3m"), arguments, servers, Set.of(status));
+    }
+
+    private JsonNode run(List<String> program, String[] arguments, String servers, Set<Integer> statuses)
+            throws Exception {
         var words = new ArrayList<>(program);
         words.addAll(List.of(arguments));
-        words.addAll(List.of("--bootstrap-server", goatq, "--json", "--yes"));
+        words.addAll(List.of("--bootstrap-server", servers, "--json", "--yes"));
         var process = command(words).redirectError(Redirect.INHERIT).start();
         var output = new ObjectMapper().readTree(process.getInputStream());
-        check(process.waitFor() <= maxStatus && !output.isMissingNode(), "failed: " + words + " " + output);
+        check(statuses.contains(process.waitFor()) && !output.isMissingNode(), "failed: " + words + " " + output);
         return output;
     }
 

@@ -8,7 +8,7 @@ from launcher import Process
 from migration.programs import command
 
 
-@pytest.mark.parametrize("program", ["Switch", "Back", "Streams"], ids=str.lower)
+@pytest.mark.parametrize("program", ["Switch", "Aged", "Back", "Streams"], ids=str.lower)
 def test_move(program: str, folder: Path, pytestconfig: pytest.Config) -> None:
     log = folder / "test.log"
     with Process(command(program, folder, pytestconfig.getoption("megabytes") or 24), log) as java:
