@@ -77,7 +77,7 @@ pub(crate) struct Producer {
     pub(crate) batches: RecentBatches,
     /// When this node last wrote or loaded the entry, on the clock of its account.
     pub(crate) active_secs: u64,
-    /// The wall time from which the entry expires. The first expiry check after a write or a load sets it.
+    /// The wall time from which the entry expires. A start or the first expiry check after a write sets it.
     pub(crate) idle_since_ms: Option<i64>,
 }
 

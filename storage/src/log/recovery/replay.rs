@@ -63,7 +63,8 @@ pub(in crate::log) fn rebuild_producers(
     if files::remove_snapshots(loader.disk(), dir, &mut state.snapshots, |offset| offset > end)? {
         loader.disk().sync_dir(dir)?;
     }
-    let (from, producers) = load_snapshot(loader.disk(), dir, state, first, checkpointed, permit)?;
+    let (from, mut producers) = load_snapshot(loader.disk(), dir, state, first, checkpointed, permit)?;
+    producers.date_by_timestamps();
     if from > checkpointed {
         // Only the snapshot has the producers whose records were deleted, and only the batches have the transactions.
         replay(loader.resources, state, first, checkpointed, permit)?;

@@ -101,10 +101,17 @@ impl ProducerState {
         before - self.len()
     }
 
+    /// Lets the entries that a start has loaded expire from their timestamps. Otherwise each start would renew them.
+    pub(crate) fn date_by_timestamps(&mut self) {
+        for producer in self.producers.values_mut().filter(|producer| producer.last_timestamp >= 0) {
+            producer.idle_since_ms = Some(producer.last_timestamp);
+        }
+    }
+
     /// Expires producers that have no open transaction and have not written for `expiration_ms`. Returns their number.
     ///
     /// A batch with old timestamps may just have been sent, and its retry must not be stored twice. So an entry that
-    /// was written or loaded since the previous check counts from the log's last append at the earliest.
+    /// has no date yet counts from the log's last append at the earliest.
     pub(crate) fn expire(&mut self, now_ms: i64, last_append_ms: i64, expiration_ms: i64) -> usize {
         let is_expired = |since_ms: i64| now_ms.saturating_sub(since_ms) >= expiration_ms;
         if self.min_idle_since_ms.is_some_and(|since_ms| !is_expired(since_ms)) {

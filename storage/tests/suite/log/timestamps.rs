@@ -153,12 +153,26 @@ fn a_producer_expires_from_its_last_write_however_old_its_records_are() {
     let options = BatchOptions { producer_id: 7, producer_epoch: 0, base_sequence: 0, ..BatchOptions::default() };
     for timestamp in [-1, NOW - 1_000 * HOUR, NOW] {
         let sent = batch(options.clone(), timestamp, &[(None, Some("once"))]);
+        let bench = log_of(LogConfig::default(), [sent.clone()], None);
+        let end_ms = NOW + bench.config.producer_id_expiration_ms;
+        assert_eq!([NOW, end_ms - 1].map(|now_ms| bench.log.expire_producers(now_ms)), [0, 0]);
+        assert!(bench.append(sent).unwrap().duplicate);
+        assert_eq!(bench.log.expire_producers(end_ms), 1);
+    }
+}
+
+#[test]
+fn a_restart_neither_expires_a_producer_nor_renews_it() {
+    let options = BatchOptions { producer_id: 7, producer_epoch: 0, base_sequence: 0, ..BatchOptions::default() };
+    for timestamp in [-1, NOW - 1_000 * HOUR, NOW - HOUR] {
+        let sent = batch(options.clone(), timestamp, &[(None, Some("once"))]);
         for bench in layouts(std::slice::from_ref(&sent)) {
-            let end_ms = NOW + bench.config.producer_id_expiration_ms;
-            assert_eq!([NOW, end_ms - 1].map(|now_ms| bench.log.expire_producers(now_ms)), [0, 0]);
             assert!(bench.append(sent.clone()).unwrap().duplicate);
-            assert_eq!(bench.log.expire_producers(end_ms), 1);
         }
+        let bench = log_of(LogConfig::default(), [sent, dated(&[NOW])], Some(End::Clean));
+        let since_ms = if timestamp < 0 { NOW } else { timestamp };
+        let end_ms = since_ms + bench.config.producer_id_expiration_ms;
+        assert_eq!([end_ms - 1, end_ms].map(|now_ms| bench.log.expire_producers(now_ms)), [0, 1]);
     }
 }
 
