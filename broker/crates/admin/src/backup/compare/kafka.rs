@@ -104,6 +104,14 @@ async fn compare_metadata(admins: Pair<&Admin>, options: &CompareOptions) -> Res
         let state = State { scope, source, copy };
         let first_offsets = first_offsets.get_or_insert_with(|| metadata::copyable_offsets(&state));
         let mut comparison = metadata::compare(&state, first_offsets, options)?;
+        // The configs and offsets of a topic that has just arrived are compared for the first time.
+        let has_arrived = |item: String| {
+            lasting.as_ref().is_some_and(|items| items.contains(&item))
+                && comparison.differences.iter().all(|it| it.item != item)
+        };
+        if state.copy.topics.keys().map(|name| metadata::topic_item(name)).any(has_arrived) {
+            lasting = None;
+        }
         let is_new = |it: &mut Difference| lasting.as_ref().is_some_and(|items| !items.contains(&it.item));
         for changed in comparison.differences.extract_if(.., is_new).collect::<Vec<_>>() {
             comparison.skip("changes during the comparison", changed.item);

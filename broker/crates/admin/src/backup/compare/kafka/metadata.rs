@@ -43,6 +43,11 @@ pub(super) fn compare(state: &State, first_offsets: &Offsets, options: &CompareO
     Ok(comparison)
 }
 
+/// Names the difference for a topic that one side lacks, or that has other partitions there.
+pub(super) fn topic_item(name: &str) -> String {
+    format!("topic {name}")
+}
+
 /// Brokers print lists and fractions in different ways.
 fn canonical(value: &str) -> BTreeSet<String> {
     let word = |word: &str| match word.parse::<f64>() {
@@ -71,7 +76,7 @@ impl Comparison {
                 continue;
             }
             let size = |topic: &Topic| format!("{} partition(s)", topic.partitions);
-            self.add(StateKind::Topics, format!("topic {name}"), source.map(size), copy.map(size));
+            self.add(StateKind::Topics, topic_item(name), source.map(size), copy.map(size));
             if let Some((source, copy)) = source.zip(copy) {
                 self.add_configs(name, source, copy);
             }
