@@ -28,7 +28,7 @@ use goatq_rpc::inventory::StateKind;
 use goatq_runtime::clock::{Clock, SystemClock};
 use tokio::time::sleep;
 
-use super::log::ClusterLog;
+use super::log::{Bound, ClusterLog, Log};
 use super::{CompareOptions, Comparison, Difference, kind_of};
 use crate::backup::calls::Leaders;
 use crate::backup::{Meter, transient};
@@ -166,6 +166,16 @@ async fn compare_records(
     Ok(())
 }
 
+/// Waits until the copy has what the source has now. Otherwise a copy that has barely begun would agree.
+async fn await_mirror(logs: Pair<&ClusterLog<'_>>) -> Result<()> {
+    let end = logs.source.offset(Bound::LastStable).await?;
+    let mut backoff = logs.copy.admin.backoff();
+    while logs.copy.offset(Bound::HighWatermark).await? < end {
+        backoff.after(transient("the mirror has not caught up; repeat this later, or raise --wait")).await?;
+    }
+    Ok(())
+}
+
 async fn compare_partition(logs: Pair<&ClusterLog<'_>>, state: &State) -> Result<Outcome> {
     let ClusterLog { topic, partition, meter, .. } = *logs.source;
     let copy = &state.copy.topics[topic];
@@ -183,7 +193,13 @@ async fn compare_partition(logs: Pair<&ClusterLog<'_>>, state: &State) -> Result
         max_keys: MAX_KEYS,
         progress: &progress,
     };
-    let outcome = records::compare(logs, &rules).await;
+    let outcome = async {
+        if rules.is_following {
+            await_mirror(logs).await?;
+        }
+        records::compare(logs, &rules).await
+    };
+    let outcome = outcome.await;
     progress(1.0);
     if outcome.is_err() && logs.source.admin.topic(topic).await.is_err_and(|it| it.kind == ErrorKind::NotFound) {
         return Ok(Outcome { skipped: ["topics that Kafka deleted meanwhile"].into(), ..Outcome::default() });
