@@ -20,7 +20,10 @@ impl Admin {
     pub async fn load(&self, draining: &[i32]) -> Result<Load> {
         let (cluster, dirs, mut drained) = (self.cluster().await?, self.log_dirs(true).await?, self.drained().await?);
         drained.extend(draining);
-        let (moves, topics) = (self.reassignments().await?, self.topics(None).await?);
+        // A move may start or end meanwhile. If it were not listed, its old and new replicas would all seem to stay.
+        let mut moves = self.reassignments().await?;
+        let topics = self.topics(None).await?;
+        moves.extend(self.reassignments().await?);
         let mut partitions = partitions(&topics, &dirs, &moves);
         partitions.extend(self.deleted_partitions_on(draining).await?);
         let mut brokers = brokers(&cluster.brokers, &dirs, &drained);
