@@ -94,6 +94,8 @@ struct Received {
     epoch: Option<i64>,
     free_bytes: u64,
     sizes: BTreeMap<(Uuid, i32), u64>,
+    /// The sizes of the replicas that have left since the previous report. Their new brokers may not have reported yet.
+    moved_sizes: BTreeMap<(Uuid, i32), u64>,
     profile: Option<BrokerProfile>,
     catching_up_bytes: u64,
 }
@@ -113,14 +115,26 @@ impl Reports {
             .into_iter()
             .flat_map(|(topic, partitions)| partitions.into_iter().map(move |(index, bytes)| ((topic, index), bytes)));
         let epoch = image.brokers.get(report.id).map(|broker| broker.epoch);
-        let received =
-            Received { epoch, free_bytes: report.free_bytes, sizes: sizes.collect(), profile, catching_up_bytes };
+        let mut moved_sizes = self.0.remove(&report.id).map(|previous| previous.sizes).unwrap_or_default();
+        moved_sizes.retain(|(topic, index), _| {
+            let partition = image.topics.any_by_id(topic).and_then(|topic| topic.partition(*index));
+            partition.is_some_and(|partition| !partition.replicas.contains(&report.id))
+        });
+        let received = Received {
+            epoch,
+            free_bytes: report.free_bytes,
+            sizes: sizes.collect(),
+            moved_sizes,
+            profile,
+            catching_up_bytes,
+        };
         self.0.insert(report.id, received);
     }
 
     /// Returns a partition's size on its leader, or else the largest that any broker has reported.
     pub(super) fn size(&self, image: &MetadataImage, topic: Uuid, index: i32) -> u64 {
-        let size = |report: &Received| report.sizes.get(&(topic, index)).copied();
+        let key = (topic, index);
+        let size = |report: &Received| report.sizes.get(&key).or_else(|| report.moved_sizes.get(&key)).copied();
         let on_leader = || size(self.0.get(&image.topics.any_by_id(&topic)?.partition(index)?.leader)?);
         on_leader().or_else(|| self.0.values().filter_map(size).max()).unwrap_or(0)
     }
@@ -205,6 +219,13 @@ mod tests {
             reports.record(report, &image);
             assert_eq!(reports.profiles(&image)[&2].usable_bytes, Some(900));
         }
+        // Broker 3 has handed the partition over, and is the first to report after that.
+        for report in
+            [report(1, &[], 5, 0), report(2, &[], 1000, 0), report(3, &[(0, 100)], 5, 0), report(3, &[], 5, 0)]
+        {
+            reports.record(report, &image);
+        }
+        assert_eq!(reports.profiles(&image)[&2].usable_bytes, Some(900));
         register(&mut image, 2, 3);
         assert!(!reports.profiles(&image).contains_key(&2), "the report is from an earlier process");
     }
