@@ -172,7 +172,7 @@ fn a_restart_neither_expires_a_producer_nor_renews_it() {
         let bench = log_of(LogConfig::default(), [sent, dated(&[NOW])], Some(End::Clean));
         let since_ms = if timestamp < 0 { NOW } else { timestamp };
         let end_ms = since_ms + bench.config.producer_id_expiration_ms;
-        assert_eq!([end_ms - 1, end_ms].map(|now_ms| bench.log.expire_producers(now_ms)), [0, 1]);
+        assert_eq!([since_ms, end_ms - 1, end_ms].map(|now_ms| bench.log.expire_producers(now_ms)), [0, 0, 1]);
     }
 }
 
