@@ -183,6 +183,12 @@ impl Inner {
         if let QuorumRequest::Snapshot { vote, meta, data } = request {
             return self.send_snapshot(target, node, (vote, meta, data), deadline).await;
         }
+        // A Poll takes one request per round trip. Probes are repeated anyway, and must not crowd out heartbeats.
+        if matches!(&request, QuorumRequest::Call(call) if &*call.name == "WantHeartbeat")
+            && self.shared.mailboxes.sender(target, node, Traffic::Heartbeats).is_some_and(|it| it.capacity() < QUEUE)
+        {
+            return Err(RequestError { reason: "another request waits for the next Poll".to_owned(), sent: false });
+        }
         let encoded = wire::encode_request(&request);
         let (kind, body) = encoded.map_err(|fault| RequestError { reason: fault.to_string(), sent: false })?;
         match self.round_trip(target, node, (kind, body, &LaneKind::for_request(&request)), deadline).await? {
