@@ -85,7 +85,9 @@ impl Member {
             && (is_new || self.machine.node().is_some())
         {
             let disk = self.machine.disk();
-            disk.set_capacity(disk.used() + (RESERVE_BYTES + disk_bytes).saturating_sub(self.log_bytes()));
+            let without_reserve = (disk.used() + disk_bytes).saturating_sub(self.log_bytes());
+            // A broker reserves at most half of its disk, which is tiny while it has no journal.
+            disk.set_capacity(without_reserve + RESERVE_BYTES.min(without_reserve));
         }
     }
 
