@@ -64,7 +64,9 @@ fn every_kind_of_workload_is_measured_and_reported() {
         let runs = workload["runs"].as_array().unwrap();
         assert_eq!(runs.len(), 2 * modes, "{name}");
         for run in runs {
-            assert!(run["report"]["records"].as_u64().unwrap() > 0, "{name}: {run}");
+            // A drain ends with its backlog, which can be before the producers' next request is due.
+            let work = if name == "backlog-drain" { "/report/figures/backlog MB read" } else { "/report/records" };
+            assert!(run.pointer(work).and_then(Value::as_f64).unwrap() > 0.0, "{name}: {run}");
             assert_eq!(run["report"]["missing"], 0, "{name}: {run}");
         }
         assert!(text.contains(&format!("### {name}")), "{text}");
