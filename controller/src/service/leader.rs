@@ -139,11 +139,13 @@ impl Controller {
             };
             let beat = BrokerHeartbeat { ready: beat.ready && (!broker.fenced || self.may_unfence(beat.id)), ..beat };
             let mut next = change(broker, self.must_stay_unfenced(&image, &beat), &beat);
-            if next == Some(BrokerChange::ControlledShutdown)
-                && !absent_successors(&image, &[beat.id], &self.failing_brokers(&image)).is_empty()
-            {
-                // The broker asks again. Those others respond or are fenced meanwhile, or it stops within its ISRs.
-                next = None;
+            if next == Some(BrokerChange::ControlledShutdown) {
+                // Without a majority, the entry would commit at the next start, when the successors may be down.
+                self.confirm_leadership().await?;
+                if !absent_successors(&image, &[beat.id], &self.failing_brokers(&image)).is_empty() {
+                    // The broker asks again. Those others respond or are fenced meanwhile, or it stops within its ISRs.
+                    next = None;
+                }
             }
             // At most two transitions: controlled shutdown, then fencing.
             for _ in 0..2 {

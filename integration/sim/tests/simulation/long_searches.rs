@@ -56,6 +56,12 @@ fn a_half_broken_node_does_not_stop_the_others() {
     simulator(&["run", "--lasting", "--first", "17", "--seeds", "4"]);
 }
 
+/// The voters stop before the brokers, and the broker that stopped last stays down.
+#[test]
+fn a_shutdown_without_a_quorum_hands_nothing_over_later() {
+    simulator(&["run", "--lasting", "--first", "19135", "--seeds", "1"]);
+}
+
 #[test]
 fn clients_that_use_up_the_memory_do_not_stop_the_others() {
     simulator(&["run", "--scarce", "--seeds", "2"]);
