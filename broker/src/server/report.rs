@@ -101,6 +101,12 @@ fn report(node: &Node) -> ExtendedReport {
             partitions.entry(partition.topic_id()).or_default().push((partition.index(), bytes));
         }
     }
+    // The free space must not be older than the sizes, or a replica that has just arrived would seem to take none.
+    for dir in node.directories.open().iter().filter(|dir| free(dir) > 0) {
+        if let Err(error) = dir.health().check_space() {
+            tracing::debug!(%error, "failed to check the free space; reporting the last result");
+        }
+    }
     let report = BrokerReport {
         id: node.id,
         free_bytes: node.directories.open().iter().map(free).sum(),

@@ -63,6 +63,11 @@ fn a_shutdown_without_a_quorum_hands_nothing_over_later() {
 }
 
 #[test]
+fn a_replica_that_has_just_arrived_takes_space() {
+    simulator(&["run", "--operator", "--first", "22195", "--seeds", "1"]);
+}
+
+#[test]
 fn clients_that_use_up_the_memory_do_not_stop_the_others() {
     simulator(&["run", "--scarce", "--seeds", "2"]);
 }
