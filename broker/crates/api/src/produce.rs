@@ -13,7 +13,6 @@
 mod acks;
 mod admission;
 mod append;
-mod catch_up;
 mod first_stage;
 mod offload;
 mod pipeline;
@@ -37,7 +36,6 @@ use tokio::time::Instant;
 
 use self::acks::{AckRule, PendingAck, wait_for_acks};
 use self::admission::Obstacles;
-use self::catch_up::leave_room_for_followers;
 use self::first_stage::AppendStage;
 use self::response::{
     Failure, ResponseIndex, build_reply, complete_without_acks, failed, first_failure, reject_topic, success,
@@ -133,7 +131,6 @@ fn start_append(cx: RequestContext, request: ProduceRequest) -> Stage<impl Futur
     let mut responses: Vec<_> = topics.map(|(position, topic)| append.topic(position, topic)).collect();
     append.charge_unused_bytes();
     let AppendStage { mut pending, mut unverified, offloaded, cost, not_appended, is_idempotent, .. } = append;
-    leave_room_for_followers(&cx, &pending);
     let blocks_connection = !unverified.is_empty() || !offloaded.is_empty();
     if !blocks_connection {
         pipeline::record_refusals(&cx, &not_appended, &responses);
@@ -154,7 +151,6 @@ fn start_append(cx: RequestContext, request: ProduceRequest) -> Stage<impl Futur
     let deadline = Instant::now() + timeout;
     let mut rule = AckRule { acks, deadline, would_duplicate: acks != Acks::None && !is_idempotent };
     let completion = async move {
-        let appended_at_once = pending.len();
         pending.extend(append_remaining(&cx, acks, offloaded, time, &mut unverified, &mut responses).await);
         if let Some(id) = transaction
             && !unverified.is_empty()
@@ -164,7 +160,6 @@ fn start_append(cx: RequestContext, request: ProduceRequest) -> Stage<impl Futur
         if blocks_connection {
             // As in Kafka, the timeout starts after the last append.
             rule.deadline = Instant::now() + timeout;
-            leave_room_for_followers(&cx, &pending[appended_at_once..]);
             pipeline::record_refusals(&cx, &not_appended, &responses);
         }
         if acks == Acks::None {

@@ -1,6 +1,5 @@
 //! Background work on local replicas: fetching from leaders, ISR changes, repair, moves, retention and compaction.
 
-mod catch_up;
 pub mod fetcher;
 pub mod in_sync;
 pub mod internal_topics;

@@ -127,7 +127,6 @@ impl Partition {
         let record_count = u64::try_from(header.record_count).unwrap_or(0);
         self.counts.messages_in.add(record_count);
         self.counts.bytes_in.add(received_bytes);
-        self.record_produced(bytes);
         if accepted.converted {
             self.counts.produce_conversions.add(record_count);
         }

@@ -1,25 +1,12 @@
-//! What makes a partition's writers wait: a full staging memory, and a follower that
-//! [catches up](crate::replication::catch_up).
+//! What makes a partition's writers wait: a full staging memory.
 
 use std::pin::pin;
-use std::sync::Arc;
-use std::time::Duration;
 
 use goatq_controller::planted::Planted;
 use goatq_storage::health::StagedBytes;
-use parking_lot::Mutex;
 
 use crate::Partition;
 use crate::disk::STALL_CHECK_INTERVAL;
-use crate::replication::catch_up::CatchUp;
-use crate::replication::leader::FollowerState;
-
-/// A follower that catches up. All partitions in which it lags share its rule.
-#[derive(Debug)]
-pub struct LaggingFollower {
-    pub node: i32,
-    pub rule: Mutex<CatchUp>,
-}
 
 #[doc(hidden)]
 impl Partition {
@@ -48,39 +35,5 @@ impl Partition {
 
     fn is_writing(&self) -> bool {
         !self.durable.is_closed() && !self.is_stalled() && self.log.read().health().has_space()
-    }
-
-    /// Returns this leader's followers that copy a backlog as fast as they can, without a replication throttle.
-    pub fn followers_catching_up(&self) -> Vec<FollowerState> {
-        let summary = *self.isr_summary.lock();
-        if summary.in_sync == summary.replicas || self.is_stalled() {
-            return Vec::new();
-        }
-        let config = self.config();
-        if config.leader_throttled.has(self.index(), self.context.node_id) {
-            return Vec::new();
-        }
-        let Some(leader) = self.leader.try_lock_for(STALL_CHECK_INTERVAL) else { return Vec::new() };
-        let followers = leader.iter().flat_map(|leader| leader.catching_up());
-        followers.filter(|follower| !config.follower_throttled.has(self.index(), follower.node)).collect()
-    }
-
-    pub fn set_lagging_followers(&self, followers: Vec<Arc<LaggingFollower>>) {
-        *self.lagging_followers.write() = followers;
-    }
-
-    pub(crate) fn record_produced(&self, bytes: u64) {
-        self.lagging_followers.read().iter().for_each(|follower| follower.rule.lock().on_written(bytes));
-    }
-
-    pub fn record_sent_to(&self, node: i32, bytes: u64) {
-        if let Some(follower) = self.lagging_followers.read().iter().find(|follower| follower.node == node) {
-            follower.rule.lock().on_sent(bytes);
-        }
-    }
-
-    /// Returns how long a producer must pause after an append, if a follower limits it.
-    pub fn produce_pause(&self, now: impl Fn() -> Duration) -> Option<Duration> {
-        self.lagging_followers.read().iter().filter_map(|follower| follower.rule.lock().pause(now())).max()
     }
 }

@@ -36,7 +36,6 @@ mod transactions;
 pub mod validate;
 
 pub use append::{Appended, ClientAppend};
-pub use back_pressure::LaggingFollower;
 pub use disk::{can_store, is_internal};
 pub use error::{AppendError, CommitError, InternalAppendError, LeaderError, PartitionReadError, ReplicaAppendError};
 pub use leading::handover::{Drain, LastAppend, drain};

@@ -133,7 +133,6 @@ pub struct Partition {
     pub(crate) drains: AtomicI32,
     /// When this node last ended an epoch as the leader.
     pub(crate) deposed_at: Mutex<Duration>,
-    pub(crate) lagging_followers: RwLock<Vec<Arc<crate::LaggingFollower>>>,
     /// Whether only a mirror may append.
     pub(crate) mirrored: AtomicBool,
     #[doc(hidden)]
@@ -201,7 +200,6 @@ impl Partition {
             handing_over: AtomicI32::new(NONE),
             drains: AtomicI32::new(0),
             deposed_at: Mutex::default(),
-            lagging_followers: RwLock::default(),
             mirrored: AtomicBool::new(false),
             tier: tiered::Tier::default(),
             holds: Mutex::default(),

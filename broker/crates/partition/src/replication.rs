@@ -6,7 +6,6 @@
 //! status; the outputs are effects. In tests, `model` runs them against the controller's rules through every event order
 //! in a small cluster.
 
-pub mod catch_up;
 pub mod follower;
 pub mod leader;
 pub mod log_end;

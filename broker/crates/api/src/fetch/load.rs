@@ -167,9 +167,6 @@ impl FetchOperation<'_> {
         for ((requested, log_start_offset, preferred_replica, part), source) in parts.into_iter().zip(sources) {
             let result = match part {
                 Ok(part) => {
-                    if let Some(follower) = params.follower {
-                        part.partition.record_sent_to(follower.node, source.memory_bytes() as u64);
-                    }
                     let awaited =
                         report.awaited_high_watermark(&part.partition).is_some_and(|goal| part.high_watermark >= goal);
                     PartitionResult {

@@ -20,7 +20,6 @@ use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::catch_up::CatchUpWatch;
 use crate::metadata::applied::AppliedMetadata;
 
 /// How many times a leader checks its followers per `replica.lag.time.max.ms`.
@@ -57,7 +56,6 @@ impl IsrUpdater {
     async fn tick_leaders(&self) {
         let mut ticks = interval((self.max_lag / LAG_CHECKS).max(Duration::from_millis(1)));
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut catch_up = CatchUpWatch::default();
         loop {
             ticks.tick().await;
             let image = self.applied.image();
@@ -67,7 +65,6 @@ impl IsrUpdater {
             for partition in &led {
                 partition.on_tick(broker_status, self.clock.monotonic());
             }
-            catch_up.on_tick(&led, |id| image.brokers.may_lead(id), self.clock.monotonic());
         }
     }
 

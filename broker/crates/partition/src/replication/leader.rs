@@ -214,14 +214,6 @@ impl Leader {
         })
     }
 
-    /// Returns the followers that have a backlog to copy after a restart, a fencing or a reassignment.
-    pub(crate) fn catching_up(&self) -> impl Iterator<Item = FollowerState> + '_ {
-        let behind = self.followers.iter().filter(|(id, follower)| !self.isr.contains(**id) && follower.has_backlog());
-        behind.filter_map(|(id, follower)| {
-            Some(FollowerState { node: *id, end: follower.end?, caught_up: follower.caught_up })
-        })
-    }
-
     /// Returns the log start offset that a follower last reported.
     pub fn log_start_of(&self, node: i32) -> Option<i64> {
         self.followers.get(&node).map(|follower| follower.log_start)

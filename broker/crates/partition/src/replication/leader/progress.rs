@@ -95,11 +95,6 @@ impl Follower {
         self.keeps_up(log_end, max_lag / JOIN_LAG_DIVISOR, now) || (keeps_pace && !self.was_too_slow)
     }
 
-    /// Returns whether the follower is more than one response behind, through no fault of its own.
-    pub(super) fn has_backlog(&self) -> bool {
-        self.kept_pace.is_none() && !self.was_too_slow && self.intake == Intake::Stores
-    }
-
     /// Returns whether the follower has the registered broker epoch and may join the ISR.
     pub(super) fn is_eligible(&self, status: Option<BrokerStatus>) -> bool {
         self.intake != Intake::Declines

@@ -60,8 +60,6 @@ pub struct BackPressure {
     pub in_flight: Count,
     /// A log directory's memory for staged writes was full.
     pub staging: Count,
-    /// A follower could not catch up otherwise.
-    pub catch_up: Count,
 }
 
 /// Per-listener and node-wide connection metrics.
@@ -127,10 +125,11 @@ impl Collector for NetworkMetrics {
                 metric.count(&[("listener", listener)], read(counts))?;
             }
         }
-        let BackPressure { in_flight, staging, catch_up } = &self.back_pressure;
+        let BackPressure { in_flight, staging } = &self.back_pressure;
         let help = "Times that the broker made a client wait, because a disk, a link or a follower was behind.";
         let mut waits = Metric::counter(&mut encoder, "goatq_back_pressure", help)?;
-        for (reason, count) in [("in_flight", in_flight), ("staging", staging), ("catch_up", catch_up)] {
+        // `catch_up` is a released series, and stays at 0.
+        for (reason, count) in [("in_flight", in_flight), ("staging", staging), ("catch_up", &Count::default())] {
             waits.count(&[("reason", reason)], count.get())?;
         }
         let memory = self.request_memory.get().map_or(0, |budget| budget.pool().used());
