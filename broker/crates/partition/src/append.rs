@@ -104,7 +104,6 @@ impl Partition {
         let accepted = validate_with(batch, &config, mode, time, quick_check, reserve)?;
         let now_ms = time.now_ms;
         let header = *accepted.batch.header();
-        let bytes = accepted.batch.size() as u64;
         let sequenced = header.has_producer_id().then(|| accepted.batch.clone());
         let end_before = Cell::new(0);
         let permit = || {
