@@ -13,6 +13,7 @@
 mod activity;
 mod anchors;
 pub(crate) mod cleanup;
+mod compat;
 mod damage;
 mod derived;
 mod epochs;
@@ -237,6 +238,7 @@ impl Log {
     /// The listener is notified when the durable end advances, but never from this call. With page-cache durability the
     /// durable end may already have advanced on return.
     pub fn append(&self, batches: Vec<Batch>, options: AppendOptions) -> Result<Appended, AppendError> {
+        self.make_room_without_waiting(options.origin)?;
         self.append_batches(batches, options)
     }
 

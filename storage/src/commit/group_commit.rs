@@ -190,8 +190,7 @@ impl DirtyMark {
     /// Returns whether to stage an append of this size that needs a sync, for a log with nothing staged yet.
     pub(crate) fn should_stage(&self, bytes: u64) -> bool {
         // Through the page cache, a large append would reach the disk past the I/O scheduler.
-        let is_scheduled = self.writers_wait() && bytes >= self.min_direct_bytes();
-        is_scheduled || self.journal().is_some_and(|journal| journal.should_stage(bytes))
+        bytes >= self.min_direct_bytes() || self.journal().is_some_and(|journal| journal.should_stage(bytes))
     }
 
     /// Records a staged append of `bytes`, which takes `memory` with its bookkeeping.

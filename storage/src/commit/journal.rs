@@ -73,7 +73,7 @@ pub struct JournalLimits {
     pub slots: usize,
     /// A log's staged data up to this size is journaled even when the journal is nearly full.
     pub small_bytes: usize,
-    /// Maximum size of an append that is staged for the next commit round, if it needs a sync.
+    /// An append that needs a sync is staged for the next commit round up to this size, and from `direct_bytes` on.
     pub large_bytes: usize,
     /// A log's journaled data is written to its segment once it reaches this size.
     pub late_bytes: u64,
@@ -117,7 +117,7 @@ impl JournalLimits {
         small_bytes: 0,
         large_bytes: 0,
         late_bytes: 0,
-        direct_bytes: 0,
+        direct_bytes: u64::MAX,
         file_bytes: 0,
         frame_bytes: 0,
         files: 0,

@@ -122,10 +122,6 @@ impl Log {
         if (origin == Origin::Client && !self.health().has_space()) || state.staging.is_out_of_space() {
             return Err(AppendError::OutOfSpace);
         }
-        // Only clients are limited: internal writes are small, and the metadata log must never be rejected.
-        if origin == Origin::Client && self.is_overrun(state) {
-            return Err(AppendError::Behind);
-        }
         let sizes = batches.iter().map(|batch| batch.size() as u64);
         // The leader already accepted a replicated batch, possibly under another config. It only has to fit a 32-bit
         // position.

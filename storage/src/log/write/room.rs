@@ -1,11 +1,7 @@
 //! Bounds a directory's staged bytes: at the limit, writers wait before they append.
-//!
-//! A program that has not called `GroupCommit::limit_staging` does not wait. At the limit, its appends write to the
-//! segments themselves, or are refused.
 
 use crate::health::StagedBytes;
 use crate::log::Log;
-use crate::log::state::State;
 
 impl Log {
     /// Returns whether an append of `bytes` need not [wait](Self::wait_for_room). In a full directory, each log may
@@ -26,19 +22,5 @@ impl Log {
     #[doc(hidden)]
     pub async fn wait_for_room(&self, bytes: u64) -> StagedBytes {
         self.health().staged().reserve(bytes, self.mark.staging_limit()).await
-    }
-
-    /// Returns whether a writer that does not wait has reached the limit.
-    pub(super) fn must_write_inline(&self) -> bool {
-        let limit = || self.mark.journal().map_or(0, |journal| journal.max_staged_bytes());
-        !self.mark.writers_wait() && self.health().staged().bytes() >= limit()
-    }
-
-    /// Returns whether a writer that does not wait is well above the limit, and cannot write inline.
-    pub(super) fn is_overrun(&self, state: &State) -> bool {
-        !self.mark.writers_wait()
-            && state.waits_for_syncs()
-            && state.staging.in_flight()
-            && self.health().staged().bytes() >= self.mark.staging_limit() / 4 * 5
     }
 }

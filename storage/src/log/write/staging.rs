@@ -194,17 +194,17 @@ impl Staging {
 
 impl Log {
     /// Returns whether an append should be staged.
-    pub(in crate::log) fn should_stage(&self, state: &mut State, bytes: u64) -> bool {
+    pub(in crate::log) fn should_stage(&self, state: &State, bytes: u64) -> bool {
         if !state.staging.is_idle() {
-            return !self.must_write_inline() || !matches!(self.try_write_staged(state), Ok(true));
+            return true;
         }
         if !state.waits_for_syncs() {
-            return self.is_throttled() && !self.must_write_inline();
+            return self.is_throttled();
         }
         // The loss of a journal disk must not damage the metadata log.
         let avoids_journal =
             || &*self.name == CLUSTER_METADATA_DIR && self.mark.journal().is_some_and(|it| it.external_dir().is_some());
-        !self.must_write_inline() && self.mark.should_stage(bytes) && !avoids_journal()
+        self.mark.should_stage(bytes) && !avoids_journal()
     }
 
     /// Stages batches at the end of the active segment. `encoded` holds their bytes.
