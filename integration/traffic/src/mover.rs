@@ -1,7 +1,6 @@
 //! Reassigns the load topic's replicas and runs elections, then restores the original replicas at the end.
 
 use std::rc::Rc;
-use std::time::Duration;
 
 use goatq_protocol::message::alter_partition_reassignments::{
     AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
@@ -9,7 +8,6 @@ use goatq_protocol::message::alter_partition_reassignments::{
 use goatq_protocol::message::elect_leaders::ElectLeadersRequest;
 use rand::RngExt;
 use rand::seq::SliceRandom;
-use tokio::time::sleep;
 
 use super::client::Client;
 use super::{LOAD, PARTITIONS, Shared, Task, random_sleep};
@@ -18,13 +16,9 @@ const REASSIGN: i16 = 1;
 const ELECT_LEADERS: i16 = 2;
 /// `min.insync.replicas`.
 const MIN_REPLICAS: usize = 2;
-/// How long after it has timed out a reassignment may still take effect. The broker waits up to 3 s for the
-/// partitions' sizes, and then for the request's own timeout.
-const LATE_REASSIGNMENT: Duration = Duration::from_secs(4);
 
 pub(super) async fn run(shared: Rc<Shared>, task: Task) {
     let mut client = Client::once_ready(&shared, task.rng).await;
-    let mut settled_at = Duration::ZERO;
     while !shared.draining() {
         random_sleep(&mut client.rng, 2_500).await;
         if client.rng.random_bool(0.5) {
@@ -32,14 +26,8 @@ pub(super) async fn run(shared: Rc<Shared>, task: Task) {
         } else {
             let partition = client.rng.random_range(0..PARTITIONS);
             let replicas = random_replicas(&shared, &mut client);
-            if !reassign(&shared, &mut client, (LOAD, partition), replicas).await {
-                settled_at = shared.now() + LATE_REASSIGNMENT;
-            }
+            reassign(&shared, &mut client, (LOAD, partition), replicas).await;
         }
-    }
-    // A late reassignment would remove a replica that the final checks read.
-    if let Some(remaining) = settled_at.checked_sub(shared.now()) {
-        sleep(remaining).await;
     }
     for partition in 0..PARTITIONS {
         while !reassign(&shared, &mut client, (LOAD, partition), shared.config.nodes.clone()).await {

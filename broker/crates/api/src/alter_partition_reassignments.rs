@@ -13,7 +13,7 @@ use goatq_protocol::message::alter_partition_reassignments::{
 };
 
 use super::RequestContext;
-use super::common::submit::{WireError, refusal, submit};
+use super::common::submit::{WireError, deadline, refusal, submit_by};
 
 fn error_code(error: &ReassignError) -> ErrorCode {
     match error {
@@ -70,9 +70,10 @@ async fn reassign(
     timeout_ms: i32,
 ) -> Result<Vec<ReassignableTopicResponse>, WireError> {
     cx.check_cluster(AclOperation::Alter).map_err(refusal)?;
-    let refused = feasible::remove_infeasible(cx, &mut command).await;
+    let deadline = deadline(cx, timeout_ms);
+    let refused = feasible::remove_infeasible(cx, &mut command, deadline).await;
     // The controller returns results in request order.
-    let decided = submit(cx, command.clone(), timeout_ms).await?;
+    let decided = submit_by(cx, command.clone(), deadline).await?;
     let mut responses = Vec::new();
     for (((name, results), (_, targets)), refused) in decided.into_iter().zip(&command.topics).zip(refused) {
         for ((index, replicas), _) in targets.iter().zip(&results).filter(|(_, (_, result))| result.is_ok()) {

@@ -10,22 +10,26 @@ use goatq_controller::decide::reassign::AlterPartitionReassignments;
 use goatq_controller::format::Gate;
 use goatq_controller::image::{ConfigResource, PartitionImage};
 use goatq_controller::service::{DescribeUsage, Usage};
+use tokio::time::Instant;
 
 use crate::RequestContext;
 
 const USAGE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Takes those partitions out of the command. Returns their indexes and the reasons, for each of its topics.
+/// Leaves at least half of the time until `deadline` for the command itself.
 pub(super) async fn remove_infeasible(
     cx: &RequestContext,
     command: &mut AlterPartitionReassignments,
+    deadline: Instant,
 ) -> Vec<Vec<(i32, String)>> {
     let image = cx.node.image();
     let known = command.topics.iter().filter_map(|(name, targets)| Some((image.topics.any_by_name(name)?.id, targets)));
     let keys = known.flat_map(|(id, targets)| targets.iter().map(move |(index, _)| (id, *index)));
     let keys: Vec<_> = keys.take(MAX_PARTITIONS_PER_REQUEST).collect();
+    let limit = USAGE_TIMEOUT.min(deadline.saturating_duration_since(Instant::now()) / 2);
     // The sizes are only estimates, and a controller of an older release does not know the request.
-    let usage = tokio::time::timeout(USAGE_TIMEOUT, cx.node.controller.submit(DescribeUsage(keys.clone()))).await;
+    let usage = tokio::time::timeout(limit, cx.node.controller.submit(DescribeUsage(keys.clone()))).await;
     let Usage { mut free_bytes, sizes, .. } = usage.ok().and_then(Result::ok).unwrap_or_default();
     let mut size_of = BTreeMap::new();
     size_of.extend(keys.into_iter().zip(sizes));

@@ -54,7 +54,15 @@ pub(crate) async fn submit<C: LeaderRequest>(
     command: C,
     timeout_ms: i32,
 ) -> Result<C::Answer, WireError> {
-    let deadline = deadline(cx, timeout_ms);
+    submit_by(cx, command, deadline(cx, timeout_ms)).await
+}
+
+/// Like [`submit`], for a request that has spent some of its time already.
+pub(crate) async fn submit_by<C: LeaderRequest>(
+    cx: &RequestContext,
+    command: C,
+    deadline: Instant,
+) -> Result<C::Answer, WireError> {
     match timeout_at(deadline, cx.node.controller.submit(command)).await {
         Ok(Ok(response)) => {
             // The change is committed, however long this node's disks take.
@@ -70,7 +78,7 @@ pub(crate) async fn submit<C: LeaderRequest>(
 }
 
 /// Returns when a request to the controller times out. A `timeout_ms` of 0 or less selects the broker's default.
-pub(super) fn deadline(cx: &RequestContext, timeout_ms: i32) -> Instant {
+pub(crate) fn deadline(cx: &RequestContext, timeout_ms: i32) -> Instant {
     let timeout = match u64::try_from(timeout_ms) {
         Ok(ms) if ms > 0 => Duration::from_millis(ms),
         _ => cx.node.config.current().network.controller_timeout,
