@@ -55,6 +55,9 @@ pub(crate) struct Report {
     pub(crate) can_lead: bool,
     /// From a voter: the running brokers that some broker cannot reach. Every broker probes them.
     pub(crate) suspects: BTreeSet<i32>,
+    /// The sender's peers that cannot reach the receiver's broker.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) cut_off: BTreeSet<i32>,
     /// The addresses from which other nodes have recently connected to it.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) addresses: BTreeMap<i32, IpAddr>,
@@ -238,6 +241,7 @@ impl Links {
             links: self.linked().count(),
             can_lead: has_majority && self.local.may_campaign && !self.stall.is_suspended(),
             suspects: self.suspects.clone(),
+            cut_off: BTreeSet::new(),
             addresses: BTreeMap::new(),
             verdict: None,
         }
@@ -291,6 +295,19 @@ impl Links {
             self.blamed.insert(id, (fault, duration));
         }
         self.suspects = failures.targets();
+    }
+
+    /// Returns the peers whose own reports say that they cannot reach `broker`.
+    pub(crate) fn cut_off_from(&self, broker: i32) -> impl Iterator<Item = i32> {
+        self.current_reports()
+            .filter(move |(_, report)| report.unreachable_brokers.contains_key(&broker))
+            .map(|(id, _)| id)
+    }
+
+    /// Returns the brokers that cannot reach this one, by their own reports or by those that a peer has passed on.
+    pub(crate) fn cut_off_brokers(&self) -> BTreeSet<i32> {
+        let relayed = self.current_reports().flat_map(|(_, report)| &report.cut_off);
+        relayed.copied().chain(self.cut_off_from(self.local_id)).collect()
     }
 
     /// Returns the brokers that a voter has asked every broker to probe.

@@ -13,6 +13,7 @@ use tokio::time::Instant;
 use super::{Controller, sessions::Fencing};
 use crate::{
     decide::{TopicDefaults, unreachable::ReplaceLeader},
+    format::Gate,
     image::MetadataImage,
     links::{Links, LocalState, NodeFault, Report, Verdict, unfit::UnfitNodes},
     planted::Planted,
@@ -52,6 +53,12 @@ impl Controller {
     /// Returns the running brokers that some broker cannot reach. The local broker should probe them.
     pub fn suspected_brokers(&self) -> BTreeSet<i32> {
         self.running.links.links.lock().suspects()
+    }
+
+    /// Returns the brokers that report that they cannot reach the local one.
+    #[doc(hidden)]
+    pub fn cut_off_brokers(&self) -> BTreeSet<i32> {
+        self.running.links.links.lock().cut_off_brokers()
     }
 
     /// Tells the voters which brokers, by id and epoch, the local broker cannot reach on the inter-broker listener.
@@ -118,6 +125,9 @@ impl Controller {
     /// Returns this node's report to another, or `None` before the first tick.
     pub(super) fn report_for(&self, receiver: i32) -> Option<Report> {
         let mut report = self.running.links.report.lock().clone()?;
+        if self.image().features.allows(Gate::CutLinks) {
+            report.cut_off = self.running.links.links.lock().cut_off_from(receiver).collect();
+        }
         report.verdict = report.verdict.filter(|_| self.running.is_leader()).map(|verdict| {
             let image = self.image();
             let is_fenced = image.brokers.get(receiver).is_some_and(|broker| broker.fenced);

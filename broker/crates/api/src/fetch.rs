@@ -69,6 +69,9 @@ pub(super) async fn serve(cx: &RequestContext, request: FetchRequest, syncing: &
     };
     let quota_bytes = || if replica_id < 0 { cx.fetch_quota_bytes() } else { i32::MAX };
     let is_follower = replica_id >= 0 && cx.may_on_cluster(AclOperation::ClusterAction);
+    if is_follower && cx.node.image().brokers.get(replica_id).is_some() {
+        cx.node.lost_brokers.record_fetch(replica_id);
+    }
     let memory = FetchMemory::new(cx, is_follower);
     let mut max_wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0)).min(MAX_WAIT);
     let wait_lease = match memory.lease_wait(request.topics.iter().map(|topic| topic.partitions.len()).sum()) {

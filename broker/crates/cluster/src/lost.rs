@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 /// A broker that is still a leader this long after disconnecting is assumed to be alive.
@@ -20,6 +21,9 @@ const SUSPICION_TTL: Duration = Duration::from_secs(1);
 /// How long a fenced broker's endpoint is still advertised to clients.
 const ENDPOINT_GRACE_PERIOD: Duration = Duration::from_secs(3);
 
+/// A follower with a working link has fetched within this time. One that has not for twice as long is silent.
+const RECENT_FETCH: Duration = Duration::from_secs(2);
+
 /// Brokers that recently closed or refused a fetcher's connection. Clones share state. Holds at most one entry per
 /// broker.
 #[derive(Debug, Clone, Default)]
@@ -27,6 +31,9 @@ pub struct LostBrokers {
     since: Arc<Mutex<BTreeMap<i32, Instant>>>,
     /// The brokers to [probe](crate::probes) next. A timeout counts too.
     failures: Arc<Mutex<BTreeSet<i32>>>,
+    has_failures: Arc<Notify>,
+    /// When each registered broker last fetched from this one.
+    fetched: Arc<Mutex<BTreeMap<i32, Instant>>>,
     /// The timeout for the next handshakes with each broker.
     handshake_timeouts: Arc<Mutex<BTreeMap<i32, Duration>>>,
 }
@@ -41,6 +48,25 @@ impl LostBrokers {
     /// Records a failed connection or request. A timeout alone does not make a broker lost.
     pub(crate) fn mark_failed(&self, broker: i32) {
         self.failures.lock().insert(broker);
+        self.has_failures.notify_one();
+    }
+
+    /// Waits until a broker fails. May return early.
+    pub(crate) async fn wait_for_failure(&self) {
+        self.has_failures.notified().await;
+    }
+
+    /// Records the arrival of a follower's fetch.
+    pub fn record_fetch(&self, broker: i32) {
+        self.fetched.lock().insert(broker, Instant::now());
+    }
+
+    /// Checks a follower's report that it cannot reach this broker. One that still fetches fails only to open new
+    /// connections. If no other fetches either, this broker may be at fault, and needs its followers as successors.
+    pub(crate) fn is_cut_off(&self, follower: i32) -> bool {
+        let fetched = self.fetched.lock();
+        let is_silent = fetched.get(&follower).is_none_or(|at| at.elapsed() >= RECENT_FETCH * 2);
+        is_silent && fetched.values().any(|at| at.elapsed() < RECENT_FETCH)
     }
 
     /// Returns the brokers that have failed since the last call.
@@ -81,6 +107,19 @@ impl LostBrokers {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_follower_is_cut_off_only_if_it_is_silent_while_another_fetches() {
+        let lost = LostBrokers::default();
+        lost.record_fetch(2);
+        tokio::time::advance(RECENT_FETCH).await;
+        lost.record_fetch(3);
+        assert!(!lost.is_cut_off(2));
+        tokio::time::advance(RECENT_FETCH).await;
+        assert!(!lost.is_cut_off(2), "this broker may be the one that is cut off");
+        lost.record_fetch(3);
+        assert!(lost.is_cut_off(2) && !lost.is_cut_off(3));
+    }
 
     #[tokio::test(start_paused = true)]
     async fn lost_state_expires() {

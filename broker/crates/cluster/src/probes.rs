@@ -2,6 +2,7 @@
 //!
 //! The controller hears from a broker over other connections, so it cannot see that replication to or from the broker
 //! fails. It compares the reports of all brokers instead. A healthy broker is probed once after each start.
+//! A leader also learns of the reports about itself, and removes those followers from its ISRs.
 
 mod targets;
 
@@ -10,7 +11,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use goatq_controller::Controller;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::lost::LostBrokers;
 use crate::peers::{PeerError, TcpPeers};
@@ -42,7 +43,12 @@ pub async fn run(node_id: i32, controller: Controller, lost: LostBrokers, peers:
             reached_by_address.extend((*reach == Reach::ByAddress).then_some(target.0));
         }
         controller.report_unreachable_brokers(targets.unreachable(origin.elapsed()));
-        sleep(if results.contains(&Reach::Failed) { BACKOFF } else { INTERVAL }).await;
+        if results.is_empty() {
+            // Producers may be waiting for this broker's replicas until it reports the failure.
+            let _ = timeout(INTERVAL, lost.wait_for_failure()).await;
+        } else {
+            sleep(if results.contains(&Reach::Failed) { BACKOFF } else { INTERVAL }).await;
+        }
     }
 }
 

@@ -64,6 +64,19 @@ impl Partition {
         Some(self.leader.try_lock()?.iter().flat_map(Leader::declining).collect())
     }
 
+    /// Samples a follower's log, and returns whether it has synced none of its waiting records for too long.
+    pub fn has_hung_log(&self, now: Duration) -> bool {
+        let Some(mut follower) = self.follower.try_lock() else { return false };
+        let Some(follower) = follower.as_mut() else { return false };
+        self.has_undurable() && follower.syncs.is_hung(self.log().durable_end(), self.context.max_lag, now)
+    }
+
+    /// Returns the committed records that a follower outside the ISR has yet to copy, if it can store them.
+    pub fn backlog(&self) -> Option<i64> {
+        let is_in_sync = self.isr_summary.lock().has_local;
+        if is_in_sync || !self.can_store() { None } else { self.lag().filter(|lag| *lag > 0) }
+    }
+
     /// Returns whether the retry storm is planted.
     pub fn refetches_without_pause(&self) -> bool {
         self.context.planted.is_some_and(Planted::refetches_without_pause)

@@ -291,7 +291,7 @@ impl Partition {
         Ok(())
     }
 
-    /// Handles a follower's notice that its disk has stalled, unless it is meant for another leader epoch.
+    /// Handles a follower's report of a hung disk, log or link, unless it is meant for another leader epoch.
     #[doc(hidden)]
     pub fn on_stalled_follower(&self, node: i32, leader_epoch: i32) {
         if self.is_blocked() {

@@ -7,6 +7,7 @@
 //! in a small cluster.
 
 pub mod follower;
+mod hung_log;
 pub mod leader;
 pub mod log_end;
 pub mod returning;

@@ -65,6 +65,8 @@ pub(super) fn start(
         partitions: node.partitions.clone(),
         applied: node.applied.clone(),
         clock: node.clock.clone(),
+        lost: node.lost_brokers.clone(),
+        health: starting.health.clone(),
         max_lag: node.config.current().replication.max_lag,
         injected_bug: starting.injected_bug,
     };

@@ -96,9 +96,9 @@ impl Fault {
         }
     }
 
-    /// Whether the fault keeps just two brokers from replicating, so that neither can be blamed and fenced.
+    /// Whether the fault cuts replication between just two brokers, and leaves the quorum's connections alone.
     pub(crate) fn cuts_one_broker_link(self) -> bool {
-        matches!(self.kind, Kind::Blocked(Calls::To(_) | Calls::From(_) | Calls::Between(_), Some(PORT) | None, _))
+        matches!(self.kind, Kind::Blocked(Calls::To(_) | Calls::From(_) | Calls::Between(_), Some(PORT), _))
     }
 
     /// The firewall rules that make up the fault.

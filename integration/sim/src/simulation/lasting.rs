@@ -1,7 +1,7 @@
 //! A run with lasting faults, at default timeouts. It checks the cluster while the fault lasts.
 //!
 //! 1. The cluster starts, and takes writes on every partition.
-//! 2. The fault begins. Metadata changes may pause for [`DEADLINE`], and writes for that or [`LINK_DEADLINE`].
+//! 2. The fault begins. Metadata changes may pause for [`DEADLINE`], and writes for that.
 //! 3. From then on they must succeed, and the controller, the leaders and the fenced brokers must stay the same.
 //! 4. The clients are cut off, and the nodes must send and log little.
 //! 5. The fault ends, the cluster recovers and the usual final checks run.
@@ -32,8 +32,8 @@ const TICK: Duration = Duration::from_millis(10);
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a fault may keep the healthy nodes from their work.
 const DEADLINE: Duration = Duration::from_secs(15);
-/// How long a cut link between two brokers may pause writes. The leader waits until the follower counts as stuck.
-const LINK_DEADLINE: Duration = Duration::from_secs(30);
+/// How long a follower that cannot reach its leader may stay in the ISR.
+const LINK_DEADLINE: Duration = Duration::from_secs(8);
 /// How long the clients go on after the deadline.
 const SETTLED_LOAD: Duration = Duration::from_secs(6);
 /// How long the followers get to catch up after the last write.
@@ -153,11 +153,10 @@ impl Run {
         self.expected.faults.clone().into_iter().for_each(|fault| self.inject(fault));
         self.is_faulty = true;
         let began = self.now();
-        let is_link_cut = self.expected.faults.iter().any(|fault| fault.cuts_one_broker_link());
-        let deadline = if is_link_cut { LINK_DEADLINE } else { DEADLINE };
-        self.run_for(DEADLINE, |_| Ok(()))?;
+        self.run_for(LINK_DEADLINE, |_| Ok(()))?;
+        self.check_cut_link()?;
+        self.run_for(DEADLINE.saturating_sub(LINK_DEADLINE), |_| Ok(()))?;
         self.check_metadata_changes(began)?;
-        self.run_for(deadline.saturating_sub(DEADLINE), |_| Ok(()))?;
         self.check_writes(began)?;
 
         let roles = self.expected.roles(&self.simulation.nodes());
@@ -165,8 +164,8 @@ impl Run {
         self.expected.check_fencing(&roles)?;
         self.settled = Some(roles);
         self.run_for(SETTLED_LOAD, Self::check_roles)?;
-        self.check_writes(began + deadline)?;
-        self.check_metadata_changes(began + deadline)?;
+        self.check_writes(began + DEADLINE)?;
+        self.check_metadata_changes(began + DEADLINE)?;
 
         self.network.lock().add_rule(Rule { caller: Some(CLIENTS), callee: None, port: None, action: Action::Reject });
         self.run_for(WIND_DOWN, Self::check_roles)?;
@@ -215,6 +214,21 @@ impl Run {
                 self.network.lock().end_process(fault.node);
             }
         }
+    }
+
+    /// If the only fault is a cut link between two brokers, checks that no commit waits for that link.
+    fn check_cut_link(&self) -> Result<(), String> {
+        let rules = match self.expected.faults[..] {
+            [fault] if fault.cuts_one_broker_link() => fault.rules(),
+            _ => return Ok(()),
+        };
+        for partition in load_partitions(&self.expected.image(&self.simulation.nodes())) {
+            let mut cut_off = rules.iter().filter(|it| it.callee == Some(partition.leader)).filter_map(|it| it.caller);
+            if let Some(follower) = cut_off.find(|id| partition.isr.contains(id)) {
+                return Err(format!("follower {follower} cannot reach its leader, but is in sync: {partition:?}"));
+            }
+        }
+        Ok(())
     }
 
     /// Checks that writes have succeeded after `since`.

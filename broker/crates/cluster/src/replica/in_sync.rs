@@ -15,15 +15,20 @@ use goatq_controller::planted::Planted;
 use goatq_partition::replication::leader::{BrokerStatus, IsrResponse, UNKNOWN_EPOCH};
 use goatq_partition::{Partition, PartitionProposal, PartitionRegistry};
 use goatq_runtime::clock::Clock;
+use goatq_runtime::telemetry::health::{Health, Problem};
 use goatq_runtime::telemetry::log_limiter::{SharedLogLimiter, log_limited};
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
+use super::backlog::{BacklogWatch, NOT_GAINING};
+use crate::lost::LostBrokers;
 use crate::metadata::applied::AppliedMetadata;
 
 /// How many times a leader checks its followers per `replica.lag.time.max.ms`.
 pub const LAG_CHECKS: u32 = 12;
+/// How often a leader reads the reports of followers that cannot reach it.
+const LINK_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// Maximum proposals per request.
 const MAX_PROPOSALS: usize = 1_000;
 /// Timeout for a controller request.
@@ -38,6 +43,8 @@ pub struct IsrUpdater {
     pub partitions: Arc<PartitionRegistry>,
     pub applied: AppliedMetadata,
     pub clock: Arc<dyn Clock>,
+    pub lost: LostBrokers,
+    pub health: Arc<Health>,
     pub max_lag: Duration,
     pub injected_bug: Option<Planted>,
 }
@@ -47,13 +54,15 @@ impl IsrUpdater {
     pub async fn run(self, proposed: UnboundedReceiver<PartitionProposal>, cancel: CancellationToken) {
         tokio::select! {
             () = cancel.cancelled() => {}
-            () = self.tick_leaders() => {}
+            () = self.check_lags() => {}
+            () = self.check_links() => {}
             () = self.propose(proposed) => {}
         }
     }
 
-    /// Has each leader check for lagging followers and slow disks.
-    async fn tick_leaders(&self) {
+    /// Has each leader check for lagging followers and a hung log, and reports local followers that do not gain.
+    async fn check_lags(&self) {
+        let mut watch = BacklogWatch::default();
         let mut ticks = interval((self.max_lag / LAG_CHECKS).max(Duration::from_millis(1)));
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
@@ -61,9 +70,27 @@ impl IsrUpdater {
             let image = self.applied.image();
             let broker_status = |id| broker_status(&image, id);
             let partitions = self.partitions.snapshot();
-            let led = Vec::from_iter(partitions.iter().filter(|it| it.is_leader() && it.is_replicated()));
-            for partition in &led {
-                partition.on_tick(broker_status, self.clock.monotonic());
+            let mut backlogs = BTreeMap::new();
+            for partition in partitions.iter().filter(|it| it.is_replicated()) {
+                if partition.is_leader() {
+                    partition.on_tick(broker_status, self.clock.monotonic());
+                } else if let Some(backlog) = partition.backlog() {
+                    backlogs.insert((partition.topic_id(), partition.index()), backlog);
+                }
+            }
+            let problem = watch.is_growing(backlogs, self.clock.monotonic()).then(|| Problem::degraded(NOT_GAINING));
+            self.health.set_problems("partitions", Vec::from_iter(problem));
+        }
+    }
+
+    /// Tells each leader about the followers that cannot reach this broker.
+    async fn check_links(&self) {
+        loop {
+            sleep(LINK_CHECK_INTERVAL).await;
+            for follower in self.controller.cut_off_brokers().into_iter().filter(|id| self.lost.is_cut_off(*id)) {
+                for partition in self.partitions.snapshot().iter().filter(|it| it.is_leader()) {
+                    partition.on_stalled_follower(follower, partition.leader_epoch());
+                }
             }
         }
     }

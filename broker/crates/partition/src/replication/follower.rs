@@ -19,6 +19,8 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use super::hung_log::SyncWatch;
+
 use goatq_runtime::backoff::exponential_delay;
 
 /// Initial backoff after an error; doubles with each error. Usually the new leader has just not learned of its election
@@ -151,13 +153,23 @@ pub struct Follower {
     phase: Phase,
     failures: u32,
     max_backoff: Duration,
+    pub(crate) syncs: SyncWatch,
 }
 
 impl Follower {
     /// Creates a follower for a leader epoch. `high_watermark` is this node's last known value; `max_backoff` is
     /// `replica.fetch.backoff.ms`.
     pub fn new(leader_epoch: i32, high_watermark: i64, max_backoff: Duration) -> Self {
-        Self { leader_epoch, unclean_epoch: -1, high_watermark, phase: Phase::Fetching, failures: 0, max_backoff }
+        let syncs = SyncWatch::default();
+        Self {
+            leader_epoch,
+            unclean_epoch: -1,
+            high_watermark,
+            phase: Phase::Fetching,
+            failures: 0,
+            max_backoff,
+            syncs,
+        }
     }
 
     /// Sets the epoch of the latest unclean leader election, or -1 if there was none.

@@ -7,14 +7,13 @@
 //! otherwise never could. With `durability=page-cache` the log reports appends as durable immediately; nothing differs
 //! here.
 //!
-//! **ISR.** A replica leaves if it lacks records older than `replica.lag.time.max.ms`. It joins once it has reached
-//! both the high watermark and the start of this leader's epoch, provided that it is not fenced, not shutting down, and
-//! fetched with its current broker epoch (KIP-903). Both changes are proposals, which the controller decides; see
-//! `isr.rs`.
+//! **Joining the ISR.** A follower is about to join while it is within one response of the high watermark, and lags by
+//! at most a quarter of `replica.lag.time.max.ms`. It must not be fenced or shutting down, and must fetch with its
+//! current broker epoch (KIP-903). It joins once it has the high watermark and the start of this leader's epoch.
 //!
-//! A single stuck replica leaves sooner if enough others remain: it is removed if it syncs nothing for two thirds of
-//! the lag time, while all other ISR members have more. If that is the leader, another takes over.
-//! A follower that still fetches is not stuck: on a full link, its partitions take turns in the responses.
+//! **Leaving it.** A replica leaves if it lacks records older than `replica.lag.time.max.ms`. It leaves sooner only on
+//! a reported fault, and only if `min.insync.replicas` remain; see `declining.rs`. Both changes are proposals, which
+//! the controller decides; see `isr.rs`.
 //!
 //! The state lives for one leader epoch. A deposed leader drops it, which fails all its waiters.
 
@@ -26,6 +25,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::follower::ReplicaLog;
+use super::hung_log::SyncWatch;
 pub use isr::{IsrProposal, IsrResponse};
 use isr::{IsrState, Pending};
 use progress::{Follower, LeaderOffsets};
@@ -141,18 +141,7 @@ pub struct Leader {
     max_lag: Duration,
     followers: BTreeMap<i32, Follower>,
     isr: IsrState,
-    /// The replica that alone held back the high watermark at the last check.
-    straggler: Option<Straggler>,
-}
-
-/// An ISR member that has not synced the records that all other members have.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-struct Straggler {
-    node: i32,
-    /// The offset at which it has stayed.
-    end: i64,
-    /// When it was found there, or last fetched.
-    since: Duration,
+    syncs: SyncWatch,
 }
 
 impl Leader {
@@ -168,7 +157,7 @@ impl Leader {
             max_lag: start.max_lag,
             followers: BTreeMap::new(),
             isr: IsrState::new(replicas.partition_epoch, replicas.isr),
-            straggler: None,
+            syncs: SyncWatch::default(),
         };
         leader.set_followers(replicas, now);
         let moved = leader.advance();
@@ -319,24 +308,20 @@ impl Leader {
             return Err(FollowerRefusal::StaleBroker);
         }
         follower.on_fetch(fetch_offset, fetch, LeaderOffsets { log_end, high_watermark: self.high_watermark, at: now });
-        if let Some(straggler) = self.straggler.as_mut().filter(|straggler| straggler.node == fetch.node) {
-            straggler.since = now;
-        }
-        let outside = !self.isr.contains(fetch.node);
-        let eligible = follower.is_eligible(status);
-        follower.joining = outside && eligible && follower.is_about_to_join(log_end, self.max_lag, now);
+        let is_in_sync = self.isr.contains(fetch.node);
+        let is_faulty = follower.is_faulty();
+        let joining = !is_in_sync && follower.is_about_to_join(status, log_end, self.max_lag, now);
+        follower.joining = joining;
         let high_watermark = self.advance();
-        let caught_up = fetch.offset >= self.high_watermark && fetch.offset >= self.epoch_start;
-        let joins = outside && eligible && caught_up && !self.isr.is_pending();
-        if joins && let Some(follower) = self.followers.get_mut(&fetch.node) {
-            follower.was_too_slow = false;
-        }
-        let proposal = joins.then(|| {
-            let mut isr = self.isr.committed().to_vec();
-            isr.push(fetch.node);
-            self.propose(&isr, Some(fetch.node))
-        });
-        let proposal = proposal.or_else(|| self.remove_declining(fetch.node));
+        let has_committed = fetch.offset >= self.high_watermark.max(self.epoch_start);
+        let proposal = if joining && has_committed && !self.isr.is_pending() {
+            let isr = [self.isr.committed(), &[fetch.node]].concat();
+            Some(self.propose(&isr, Some(fetch.node)))
+        } else if is_in_sync && is_faulty {
+            self.shrink(self.isr().to_vec(), false)
+        } else {
+            None
+        };
         Ok(Effects { high_watermark, proposal })
     }
 
@@ -344,54 +329,34 @@ impl Leader {
     pub fn on_tick(&mut self, log_end: i64, status: impl Fn(i32) -> Option<BrokerStatus>, now: Duration) -> Effects {
         let is_idle = self.followers.values().all(|follower| follower.end == Some(log_end) && !follower.joining);
         if is_idle && self.high_watermark == log_end && self.durable_end == log_end {
-            self.straggler = None;
-            return Effects { high_watermark: None, proposal: None };
+            return Effects::default();
         }
         for (id, follower) in &mut self.followers {
-            let waited_for = follower.is_eligible(status(*id)) && follower.is_about_to_join(log_end, self.max_lag, now);
-            follower.joining &= waited_for;
+            follower.joining &= follower.is_about_to_join(status(*id), log_end, self.max_lag, now);
         }
-        let lags = |id: &i32| {
-            let follower = self.followers.get(id);
-            follower.is_some_and(|follower| !follower.keeps_up(log_end, self.max_lag, now))
+        let mut timely = self.isr().to_vec();
+        timely.retain(|id| self.followers.get(id).is_none_or(|it| it.keeps_up(log_end, self.max_lag, now)));
+        // If the followers' disks are no faster, a change of leader gains nothing.
+        let mut successors = self.followers.iter().filter(|(id, _)| timely.contains(id));
+        let is_last = successors.all(|(id, it)| it.end > Some(self.durable_end) && it.is_eligible(status(*id)));
+        let is_hung = if is_last && timely.len() > self.needed_in_sync().max(1) {
+            self.syncs.is_hung(self.durable_end, self.max_lag, now)
+        } else {
+            self.syncs = SyncWatch::default();
+            false
         };
-        let (mut removed, mut remaining): (Vec<i32>, Vec<i32>) = self.isr.committed().iter().partition(|id| lags(id));
-        for (id, follower) in &mut self.followers {
-            follower.was_too_slow |= removed.contains(id);
-        }
-        let straggler = self.find_straggler(&remaining, now);
-        let others_can_lead =
-            |straggler: &i32| remaining.iter().all(|id| id == straggler || self.may_lead(*id, status(*id)));
-        if let Some(straggler) = straggler.filter(others_can_lead) {
-            removed.extend(remaining.extract_if(.., |id| *id == straggler));
-            debug_assert!(remaining.len() >= self.needed_in_sync(), "a replica leaves early only if enough remain");
-        }
-        let proposal = (!removed.is_empty() && !self.isr.is_pending()).then(|| self.propose(&remaining, None));
+        let proposal = self.shrink(timely, is_hung);
         Effects { high_watermark: self.advance(), proposal }
     }
 
-    /// Returns the ISR member that has been stuck behind all others for too long, if enough others would remain.
-    fn find_straggler(&mut self, in_sync: &[i32], now: Duration) -> Option<i32> {
-        let mut ends: Vec<(i64, i32)> = in_sync.iter().map(|id| (self.synced(*id), *id)).collect();
-        ends.sort_unstable();
-        let [(end, node), (target_offset, _), ..] = ends[..] else {
-            self.straggler = None;
-            return None;
-        };
-        let alone = end < target_offset && ends.len() > self.needed_in_sync();
-        match self.straggler.filter(|straggler| alone && straggler.node == node && straggler.end == end) {
-            Some(straggler) => (now.saturating_sub(straggler.since) >= self.straggler_timeout()).then_some(node),
-            None => {
-                self.straggler = alone.then_some(Straggler { node, end, since: now });
-                None
-            }
+    /// Proposes that only the `timely` members stay in the ISR. The faulty ones among them leave too, if enough remain.
+    /// `is_hung` says whether the leader's own log is faulty.
+    fn shrink(&mut self, mut timely: Vec<i32>, is_hung: bool) -> Option<IsrProposal> {
+        let is_sound = |id: &i32| !self.followers.get(id).map_or(is_hung, Follower::is_faulty);
+        if timely.iter().copied().filter(is_sound).count() >= self.needed_in_sync() {
+            timely.retain(is_sound);
         }
-    }
-
-    /// On a saturated disk, a healthy replica can take over ten seconds to open or move a log. At the defaults, a stuck
-    /// one still leaves before its producers' requests time out.
-    fn straggler_timeout(&self) -> Duration {
-        self.max_lag / 3 * 2
+        (timely.len() < self.in_sync() && !self.isr.is_pending()).then(|| self.propose(&timely, None))
     }
 
     /// Returns a replica's known durable end offset.
@@ -400,11 +365,6 @@ impl Leader {
             return self.durable_end;
         }
         self.followers.get(&id).and_then(|follower| follower.end).unwrap_or(-1)
-    }
-
-    /// Returns whether a replica is eligible to lead, as far as this node knows.
-    fn may_lead(&self, id: i32, status: Option<BrokerStatus>) -> bool {
-        id == self.node || self.followers.get(&id).is_some_and(|follower| follower.is_eligible(status))
     }
 
     fn propose(&mut self, isr: &[i32], added: Option<i32>) -> IsrProposal {

@@ -13,20 +13,25 @@ impl LeaderFetcher {
     /// Notes which partitions of a request cannot store records, and has the session send their new limits.
     pub(super) fn update_declining(&mut self, followed: &Followed, positions: &Positions) {
         self.declining.retain(|key| followed.contains_key(key));
-        for (key, partition) in positions.keys().filter_map(|key| followed.get_key_value(key)) {
-            let changed = if partition.can_store() { self.declining.remove(key) } else { self.declining.insert(*key) };
+        for (key, position) in positions {
+            let stores = position.offset >= 0 && followed.get(key).is_none_or(|partition| partition.can_store());
+            let changed = if stores { self.declining.remove(key) } else { self.declining.insert(*key) };
             if changed {
                 self.session.resend(*key);
             }
         }
     }
 
-    /// Adds the partitions that have no position because their disk hangs, with an offset that acknowledges nothing.
+    /// Adds the partitions whose disk or log hangs, with an offset that acknowledges nothing.
     pub(super) fn add_stall_notices(&mut self, visited: &Followed, positions: &mut Positions, now: Duration) {
         if now < self.next_stall_notice {
             return;
         }
-        for (key, partition) in visited.iter().filter(|(_, partition)| partition.is_stalled()) {
+        for (key, partition) in visited {
+            let hangs = partition.is_stalled() || (!positions.contains_key(key) && partition.has_hung_log(now));
+            if !hangs {
+                continue;
+            }
             let notice =
                 FetchPosition { leader_epoch: partition.leader_epoch(), offset: -1, last_epoch: -1, log_start: -1 };
             positions.entry(*key).or_insert(notice);

@@ -1,4 +1,4 @@
-//! Followers that decline records, because their disk is full or has stalled.
+//! Followers that decline records, because their disk is full or has stalled, or their log hangs.
 //!
 //! Such a follower fetches with a limit of 0 bytes. It still learns the high watermark and the log start offset, which
 //! lets it delete records. It cannot join the ISR, and leaves it at once if `min.insync.replicas` others remain.
@@ -6,9 +6,10 @@
 //! A leader that is no better off *excuses* the follower. When all disks are full, the replicas that have all records
 //! therefore stay in the ISR, and one of them can take over the reads.
 //!
-//! A follower that cannot sync its log must acknowledge nothing, so it declines with the offset -1.
+//! A follower that cannot sync its log must acknowledge nothing, so it declines with the offset -1. One that reports
+//! that it cannot reach the leader counts the same, until its next fetch.
 
-use super::{Effects, IsrProposal, Leader};
+use super::{Effects, Leader};
 
 /// Whether a follower can store records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -24,6 +25,7 @@ impl Leader {
     pub(crate) fn set_declines(&mut self, node: i32, declines: bool) {
         if let Some(follower) = self.followers.get_mut(&node) {
             follower.intake = if declines { Intake::Declines } else { Intake::Stores };
+            follower.joining &= !declines;
         }
     }
 
@@ -39,21 +41,12 @@ impl Leader {
         self.followers.iter().filter(|(_, follower)| follower.intake != Intake::Stores).map(|(id, _)| *id)
     }
 
-    /// Handles a fetch that declines records and has no position.
+    /// Handles a follower's report of a fault that comes without a position.
     #[doc(hidden)]
     pub fn on_stalled_follower(&mut self, node: i32) -> Effects {
         self.set_declines(node, true);
-        Effects { high_watermark: None, proposal: self.remove_declining(node) }
-    }
-
-    /// Proposes an ISR without the declining followers, if `node` is one of them and enough replicas remain.
-    pub(super) fn remove_declining(&mut self, node: i32) -> Option<IsrProposal> {
-        let declines = |id: &i32| self.followers.get(id).is_some_and(|follower| follower.intake == Intake::Declines);
-        if !declines(&node) || !self.isr.contains(node) || self.isr.is_pending() {
-            return None;
-        }
-        let remaining: Vec<i32> = self.isr.committed().iter().copied().filter(|id| !declines(id)).collect();
-        (remaining.len() >= self.needed_in_sync()).then(|| self.propose(&remaining, None))
+        let proposal = self.shrink(self.isr().to_vec(), false);
+        Effects { high_watermark: self.advance(), proposal }
     }
 }
 

@@ -8,10 +8,9 @@ use std::time::Duration;
 use super::declining::Intake;
 use super::{BrokerStatus, FollowerFetch, UNKNOWN_EPOCH};
 
-/// A replica that lags by less than `replica.lag.time.max.ms` divided by this is about to join the ISR.
-const JOIN_LAG_DIVISOR: u32 = 15;
-/// The high watermark stops waiting for a joining replica without progress after that setting divided by this.
-const PACE_LAG_DIVISOR: u32 = 4;
+/// A replica joins the ISR with a lag of at most `replica.lag.time.max.ms` divided by this, so it does not leave again
+/// soon. That also bounds how long the high watermark waits for one that gets stuck before it has joined.
+const JOIN_LAG_DIVISOR: u32 = 4;
 
 /// The leader's offsets at the time of a fetch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -34,13 +33,10 @@ pub(super) struct Follower {
     goal: Option<LeaderOffsets>,
     /// The follower has all records that the leader had at this time.
     pub(super) caught_up: Option<Duration>,
-    /// The time of the fetch before the last, if the last one has reached what was committed then. Only progress
-    /// renews it.
-    kept_pace: Option<Duration>,
+    /// Whether the last fetch has reached what was committed at the one before.
+    is_within_one_response: bool,
     /// Whether the follower is outside the ISR but keeping up, so that the high watermark waits for it.
     pub(super) joining: bool,
-    /// This leader has removed the follower's process from the ISR for its lag. Producers must not wait for it again.
-    pub(super) was_too_slow: bool,
     pub(super) intake: Intake,
 }
 
@@ -53,9 +49,8 @@ impl Follower {
             last_fetch: None,
             goal: None,
             caught_up,
-            kept_pace: None,
+            is_within_one_response: false,
             joining: false,
-            was_too_slow: false,
             intake: Intake::Stores,
         }
     }
@@ -68,15 +63,9 @@ impl Follower {
         }
         self.goal.get_or_insert(current);
         if fetch.broker_epoch != self.broker_epoch {
-            self.was_too_slow = false;
             self.last_fetch = None;
         }
-        let kept_pace = self.last_fetch.filter(|last| fetch_offset >= last.high_watermark).map(|last| last.at);
-        self.kept_pace = match (self.kept_pace, kept_pace) {
-            // A stuck follower stays level with a high watermark that waits for it.
-            (Some(earlier), Some(_)) if self.end == Some(fetch.offset) => Some(earlier),
-            _ => kept_pace,
-        };
+        self.is_within_one_response = fetch_offset >= self.last_fetch.unwrap_or(current).high_watermark;
         self.last_fetch = Some(current);
         self.end = Some(fetch.offset);
         self.broker_epoch = fetch.broker_epoch;
@@ -88,16 +77,27 @@ impl Follower {
         self.end == Some(log_end) || self.caught_up.is_some_and(|at| now.saturating_sub(at) <= max_lag)
     }
 
-    /// Returns whether the high watermark should wait for a follower outside the ISR: it is close to the log end, or
-    /// within one response of the high watermark.
-    pub(super) fn is_about_to_join(&self, log_end: i64, max_lag: Duration, now: Duration) -> bool {
-        let keeps_pace = self.kept_pace.is_some_and(|at| now.saturating_sub(at) <= max_lag / PACE_LAG_DIVISOR);
-        self.keeps_up(log_end, max_lag / JOIN_LAG_DIVISOR, now) || (keeps_pace && !self.was_too_slow)
+    /// The test for joining the ISR. Being near the high watermark is not enough: it stands still below the minimum
+    /// ISR, and while it waits for this follower.
+    pub(super) fn is_about_to_join(
+        &self,
+        status: Option<BrokerStatus>,
+        log_end: i64,
+        max_lag: Duration,
+        now: Duration,
+    ) -> bool {
+        self.is_eligible(status)
+            && self.is_within_one_response
+            && self.keeps_up(log_end, max_lag / JOIN_LAG_DIVISOR, now)
+    }
+
+    /// Returns whether the follower has reported a fault that the leader does not share.
+    pub(super) fn is_faulty(&self) -> bool {
+        self.intake == Intake::Declines
     }
 
     /// Returns whether the follower has the registered broker epoch and may join the ISR.
     pub(super) fn is_eligible(&self, status: Option<BrokerStatus>) -> bool {
-        self.intake != Intake::Declines
-            && status.is_some_and(|status| status.may_join && status.epoch == self.broker_epoch)
+        !self.is_faulty() && status.is_some_and(|status| status.may_join && status.epoch == self.broker_epoch)
     }
 }

@@ -65,21 +65,39 @@ fn a_follower_that_fetches_may_wait_for_its_turn_as_long_as_in_kafka() {
 
 #[test]
 fn a_follower_within_one_slow_response_of_the_high_watermark_joins() {
-    assert_eq!(first_proposal(&mut leader(&[1, 2]), 3, |end| [end - 60, end - 70]), Some((9, 3)));
+    assert_eq!(first_proposal(&mut leader(&[1, 2]), 3, |end| [end - 10, end - 20]), Some((12, 3)));
     let mut behind = leader(&[1, 2]);
     assert_eq!(first_proposal(&mut behind, 1, |end| [end - 10, end - 90]), None);
 }
 
 #[test]
+fn a_follower_that_gains_joins_under_a_steady_load() {
+    // It starts 100 records behind, and copies 12 for every 10 that are written.
+    let ends = |end: i64| [end, ((end - 100) / 10 * 12).min(end - 10)];
+    assert_eq!(first_proposal(&mut leader(&[1, 2]), 1, ends), Some((46, 3)));
+}
+
+#[test]
+fn a_slow_follower_does_not_flap_while_the_high_watermark_stands_still() {
+    let mut leader = leader(&[1]);
+    drop(leader.on_min_insync(2));
+    assert_eq!(first_proposal(&mut leader, 1, |end| [end / 2; 2]), None);
+    assert_eq!(leader.high_watermark(), 10);
+    let caught_up = leader.on_fetch(fetch(2, 3000), 3000, KNOWN, Duration::from_secs(200));
+    assert!(caught_up.unwrap().proposal.is_some());
+}
+
+#[test]
 fn the_high_watermark_stops_waiting_for_a_stuck_follower_outside_the_isr() {
     let mut leader = leader(&[1, 2]);
-    // The follower cannot join at offset 10, because the epoch starts later.
-    leader.epoch_start = 20;
+    drop(leader.on_fetch(fetch(3, 5), 10, KNOWN, NOW));
     leader.on_durable(20);
+    drop(leader.on_fetch(fetch(2, 15), 20, KNOWN, NOW));
     drop(leader.on_fetch(fetch(3, 10), 20, KNOWN, NOW));
     let committed_after = (1..60).find(|seconds| {
         let now = NOW + Duration::from_secs(*seconds);
-        drop(leader.on_fetch(fetch(3, 10), 20, KNOWN, now));
+        // It has fetched up to the high watermark, but syncs nothing.
+        drop(leader.on_fetch_from(15, fetch(3, 10), 20, KNOWN, now));
         drop(leader.on_fetch(fetch(2, 20), 20, KNOWN, now));
         leader.high_watermark() == 20
     });
@@ -110,39 +128,14 @@ fn leader_with_slow_disk_leaves_the_isr() {
 }
 
 #[test]
-fn a_follower_whose_disk_is_slow_does_not_hold_up_the_others() {
+fn evenly_slow_disks_change_nothing_within_the_lag_time() {
     let mut leader = leader(&[1, 2, 3]);
-    let at = |seconds| NOW + Duration::from_secs(seconds);
-    leader.on_durable(20);
-    drop(leader.on_fetch(fetch(2, 20), 20, KNOWN, at(1)));
-    drop(leader.on_fetch(fetch(3, 15), 20, KNOWN, at(1)));
-    assert_eq!(leader.on_tick(20, |_| KNOWN, at(2)).proposal, None);
-    // Two replicas are equally slow, so there is no single straggler.
-    leader.on_durable(30);
-    drop(leader.on_fetch(fetch(3, 20), 30, KNOWN, at(6)));
-    assert_eq!(leader.on_tick(30, |_| KNOWN, at(10)).proposal, None);
-    drop(leader.on_fetch(fetch(2, 30), 30, KNOWN, at(11)));
-    assert_eq!(leader.on_tick(30, |_| KNOWN, at(12)).proposal, None);
-    assert_eq!(leader.on_tick(30, |_| KNOWN, at(31)).proposal, None);
-    let sent = leader.on_tick(30, |_| KNOWN, at(32)).proposal.expect("20 seconds have passed");
-    assert_eq!(sent.isr, [(1, UNKNOWN_EPOCH), (2, 5)]);
-    assert_eq!(leader.high_watermark(), 20);
-    let shrunk = IsrResponse::Altered { partition_epoch: 1, isr: vec![1, 2] };
-    assert_eq!(leader.on_isr_response(&sent, shrunk).high_watermark, Some(30));
-    // The high watermark does not wait for a slow replica: this one needs eight seconds to reach the log end of its
-    // previous fetch.
-    leader.on_durable(40);
-    drop(leader.on_fetch(fetch(2, 40), 40, KNOWN, at(33)));
-    drop(leader.on_fetch(fetch(3, 30), 40, KNOWN, at(33)));
-    assert_eq!(leader.high_watermark(), 40);
-    leader.on_durable(50);
-    drop(leader.on_fetch(fetch(2, 50), 50, KNOWN, at(41)));
-    assert_eq!(leader.on_fetch(fetch(3, 40), 50, KNOWN, at(41)).map(|effects| effects.proposal), Ok(None));
-    assert_eq!(leader.high_watermark(), 50);
-    // It does wait once the replica catches up within two seconds.
-    leader.on_durable(60);
-    assert_eq!(leader.on_fetch(fetch(3, 50), 60, KNOWN, at(42)).map(|effects| effects.proposal.is_some()), Ok(true));
-    assert_eq!(leader.on_fetch(fetch(2, 60), 60, KNOWN, at(42)).map(|effects| effects.high_watermark), Ok(None));
+    for id in [2, 3] {
+        drop(leader.on_fetch(fetch(id, 10), 20, KNOWN, NOW));
+    }
+    for seconds in 0..=30 {
+        assert_eq!(leader.on_tick(20, |_| KNOWN, NOW + Duration::from_secs(seconds)).proposal, None);
+    }
 }
 
 #[test]
@@ -159,7 +152,8 @@ fn a_slow_leader_stays_where_others_are_too_few() {
     // The leader also stays if a follower is not eligible to lead.
     let stopping = Some(BrokerStatus { epoch: 5, may_join: false });
     assert_eq!(leader.on_tick(20, |_| stopping, at(55)).proposal, None);
-    assert!(leader.on_tick(20, |_| KNOWN, at(55)).proposal.is_some());
+    assert_eq!(leader.on_tick(20, |_| KNOWN, at(55)).proposal, None);
+    assert!(leader.on_tick(20, |_| KNOWN, at(75)).proposal.is_some());
 }
 
 proptest! {

@@ -1,0 +1,55 @@
+//! Tells the operator when this node's replicas outside the ISR fall further behind. It slows nobody down.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use goatq_protocol::PartitionId;
+
+/// The time between two comparisons.
+const PERIOD: Duration = Duration::from_secs(10);
+
+pub(super) const NOT_GAINING: &str = "its replicas outside the ISR are not gaining on their leaders. Check its disk, \
+    its network and any replication throttle, or leave it room with a quota: `goatq quota set --client-id ID \
+    producer_byte_rate=RATE`";
+
+#[derive(Default)]
+pub(super) struct BacklogWatch {
+    backlogs: BTreeMap<PartitionId, i64>,
+    sampled_at: Duration,
+    has_grown: bool,
+}
+
+impl BacklogWatch {
+    /// Takes the records that each such replica lacks. Returns whether their sum has grown in the last period.
+    pub(super) fn is_growing(&mut self, backlogs: BTreeMap<PartitionId, i64>, now: Duration) -> bool {
+        if backlogs.is_empty() || self.backlogs.is_empty() || now >= self.sampled_at + PERIOD {
+            let changes = backlogs.iter().filter_map(|(key, backlog)| Some(backlog - self.backlogs.get(key)?));
+            let has_grown = changes.fold(0, i64::saturating_add) > 0;
+            *self = Self { backlogs, sampled_at: now, has_grown };
+        }
+        self.has_grown
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use goatq_protocol::Uuid;
+
+    use super::*;
+
+    #[test]
+    fn a_growing_backlog_is_reported_until_it_shrinks_or_ends() {
+        let mut watch = BacklogWatch::default();
+        for (second, backlogs, expected) in [
+            (0, &[50][..], false),
+            (5, &[90], false),
+            (10, &[60], true),
+            (20, &[40, 1000], false),
+            (30, &[30, 1100], true),
+            (31, &[], false),
+        ] {
+            let backlogs = (0..).zip(backlogs).map(|(index, backlog)| ((Uuid::ZERO, index), *backlog)).collect();
+            assert_eq!(watch.is_growing(backlogs, Duration::from_secs(second)), expected, "at {second} s");
+        }
+    }
+}
