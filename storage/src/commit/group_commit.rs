@@ -30,7 +30,7 @@ use std::{
 };
 
 use futures_util::{
-    future::{join, join3, select},
+    future::{join, join4, select},
     pin_mut,
 };
 use parking_lot::Mutex;
@@ -485,7 +485,7 @@ impl GroupCommit {
     /// Runs commit rounds until [`GroupCommit::close`], then a final one. Run one such loop per directory. Dropping the
     /// future in mid-round leaves that round's logs not durable, as a crash would.
     pub async fn run(&self, pacing: impl Pacing) {
-        join3(self.run_commits(pacing), self.run_file_commits(), self.run_write_back()).await;
+        join4(self.run_commits(pacing), self.run_slots(), self.run_file_commits(), self.run_write_back()).await;
     }
 
     /// Runs the rounds of [`GroupCommit::run`].
@@ -531,7 +531,9 @@ impl GroupCommit {
                 let must_notify = self.shared.health.is_poisoned() && !queue.poison_notified;
                 (!queue.dirty.is_empty() || must_notify, queue.closed)
             };
-            let may_commit = closed || self.shared.health.is_poisoned() || self.shared.flow.lock().may_commit();
+            let awaits_slot = !closed && self.journal().is_some_and(|journal| journal.request_slot());
+            let has_room = !awaits_slot && self.shared.flow.lock().may_commit();
+            let may_commit = closed || self.shared.health.is_poisoned() || has_room;
             if has_work && may_commit {
                 pacing.rest().await;
                 self.commit_round_pipelined().await;

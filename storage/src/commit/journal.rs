@@ -34,6 +34,7 @@ use std::{
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 
 use crate::io::{AlignedBuffer, DirectFile, DirectMode, Disk, DiskFile, FileLock, IoFuture, Reservation, parallel};
 
@@ -223,8 +224,10 @@ struct State {
     is_shut_down: bool,
     /// The last attempt to add a slot failed.
     cannot_grow: bool,
-    /// A round had to add a slot since the last tick.
-    has_grown: bool,
+    /// Commits that could have used the journal before it existed.
+    missed: u64,
+    /// The first slot is urgent. Without it, the metadata log would wait for the syncs of all other logs.
+    is_busy: bool,
     /// The ticks for which half of the base slots have been sealed.
     growth_ticks: u32,
     /// The ticks since a slot beyond the base was in use.
@@ -283,21 +286,17 @@ pub struct Journal {
     /// Set once the journal uses `link`.
     folder_lock: OnceLock<Box<dyn FileLock>>,
     /// Held while slots are added or removed. Lock it before `invalidations`.
-    resizing: Mutex<()>,
+    resizing: tokio::sync::Mutex<()>,
+    /// Wakes the task that adds slots.
+    pub(super) slot_due: Notify,
     limits: JournalLimits,
     /// The current limit on covered files, at least `limits.files`.
     max_files: AtomicUsize,
     state: Mutex<State>,
     /// Held while the head file is written. Lock it before `state`.
     invalidations: Mutex<Invalidations>,
-    /// Commits that could have used the journal before it existed.
-    missed: AtomicU64,
     /// An earlier process has left the first slot.
     has_old_slot: bool,
-    /// More slots should be created.
-    needs_slots: AtomicBool,
-    /// The rounds need the slot that is being filled with zeros.
-    is_slot_awaited: AtomicBool,
     /// The number of usable slots, so that [`Journal::is_ready`] needs no lock.
     ready: AtomicUsize,
     /// Segment files synced during replay, by log name and base offset.
@@ -347,15 +346,13 @@ impl Journal {
             link: startup.link,
             may_link: AtomicBool::new(false),
             folder_lock: OnceLock::new(),
-            resizing: Mutex::default(),
+            resizing: tokio::sync::Mutex::default(),
+            slot_due: Notify::new(),
             limits,
             max_files: AtomicUsize::new(limits.files),
             state: Mutex::default(),
             invalidations: Mutex::new(Invalidations { head, ..Invalidations::default() }),
-            missed: AtomicU64::new(0),
             has_old_slot,
-            needs_slots: AtomicBool::new(false),
-            is_slot_awaited: AtomicBool::new(false),
             ready: AtomicUsize::new(0),
             synced: Mutex::new(synced),
             counters: Counters::default(),
@@ -453,13 +450,6 @@ impl Journal {
         self.state.lock().started
     }
 
-    /// Records that a log had to sync its files because there is no journal.
-    pub(crate) fn missed(&self) {
-        if self.missed.fetch_add(1, Ordering::Relaxed) + 1 >= self.limits.patience && self.limits.slots > 0 {
-            self.needs_slots.store(true, Ordering::Relaxed);
-        }
-    }
-
     /// Chooses a route for each offer and builds a frame from those routed to the journal. No offer may be empty.
     pub(crate) fn admit(&self, offers: &[Offer<'_>], room: BypassRoom) -> (Vec<Route>, Option<Frame>) {
         let mut state = self.state.lock();
@@ -541,11 +531,6 @@ impl Journal {
                     state.quiet_ticks = 0;
                 }
             }
-        }
-        // Request more slots before the last one fills up, so that no round goes without.
-        let last = !state.slots.iter().any(|slot| slot.phase == SlotPhase::Free);
-        if last && state.slots.len() < self.limits.slots {
-            self.needs_slots.store(true, Ordering::Relaxed);
         }
         state.active
     }

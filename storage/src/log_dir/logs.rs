@@ -362,7 +362,9 @@ impl LogDir {
         if self.resources.tails.tick() {
             self.resources.sweep_tails();
         }
-        self.prepare_journal();
+        if let Some(Err(error)) = self.commit.journal().map(|journal| journal.maintain(&self.health)) {
+            tracing::warn!(dir = %self.path.display(), %error, "failed to remove unused journal files; retrying later");
+        }
         self.commit.maintain(self.resources.tails.limit());
         self.resources.active.begin_round();
         self.commit.wake_write_back();
@@ -375,14 +377,6 @@ impl LogDir {
             self.resources.active.end_round();
         }
         Ok(removed?)
-    }
-
-    fn prepare_journal(&self) {
-        let prepared = self.commit.journal().map_or(Ok(()), |journal| journal.maintain(Some(&self.health)));
-        if let Err(error) = prepared {
-            // Nothing depends on the new files yet. The next request for them triggers a retry.
-            tracing::warn!(dir = %self.path.display(), %error, "failed to create journal files; continuing without them and retrying when needed");
-        }
     }
 
     /// Writes checkpoints for all logs now, due or not. Blocks.

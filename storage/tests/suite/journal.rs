@@ -341,7 +341,7 @@ impl Simulation {
             let newest = topic.values.last_key_value();
             assert!(newest.is_none_or(|(at, _)| found.contains_key(at)), "{name} is missing its last record");
         }
-        // A commit round without a journal requests one, and maintenance creates it.
+        // A commit round without a journal creates one.
         self.append();
         self.commit_round();
         self.dir.maintain(self.now_ms).unwrap();

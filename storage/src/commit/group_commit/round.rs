@@ -59,13 +59,32 @@ impl GroupCommit {
 
     /// Runs one commit round, including its file commits, making all currently dirty logs durable. Returns the number
     /// of logs committed, which is 0 if none was dirty or the directory is poisoned. For tests; [`GroupCommit::run`]
-    /// does the same without waiting for file commits.
+    /// does the same without waiting for file commits, or for the journal's next slot.
     pub async fn commit_round(&self) -> usize {
         let Round { journaled, frame, sync_only, mut to_files, to_files_in_turn } = self.begin_round();
         to_files.extend(to_files_in_turn);
         let (first, second, third) =
             join3(self.commit_frame(journaled, frame), self.sync_files(sync_only), self.commit_files(to_files)).await;
+        if let Some(journal) = self.journal() {
+            // A failure is logged, and the next round retries.
+            let _ = journal.prepare_now(Some(self.health()));
+        }
         self.end_round(first + second + third).await
+    }
+
+    /// Keeps a slot of the journal free for the rounds of [`GroupCommit::run`], until they end.
+    #[doc(hidden)]
+    pub async fn run_slots(&self) {
+        let Some(journal) = self.journal() else { return };
+        loop {
+            self.until_stopped(journal.slot_due.notified()).await;
+            if self.shared.running.is_closed() {
+                return;
+            }
+            let _work = self.health().stall().begin_work();
+            journal.keep_slot_free(self.health()).await;
+            self.health().wake();
+        }
     }
 
     /// Runs one commit round without waiting for file commits, so the next round can start as soon as the frame is
@@ -92,16 +111,12 @@ impl GroupCommit {
         if ready.is_none()
             && let Some(journal) = &self.shared.journal
         {
-            logs.iter().for_each(|_| journal.missed());
-            journal.start_if_busy(logs.len(), &self.shared.health);
+            journal.missed(logs.len());
         }
         let sync_only = Vec::from_iter(logs.extract_if(.., |dirty_log| dirty_log.batch.staged.is_empty()));
         let mut staged = logs;
         let (routes, frame) = match ready {
-            Some(journal) if !staged.is_empty() => {
-                journal.keep_up(&self.shared.health);
-                self.shared.route(journal, &mut staged)
-            }
+            Some(journal) if !staged.is_empty() => self.shared.route(journal, &mut staged),
             _ => (vec![Route::Files; staged.len()], None),
         };
         let arrived = self.shared.arrived_memory.load(Ordering::Relaxed);

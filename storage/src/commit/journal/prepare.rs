@@ -1,4 +1,7 @@
 //! Creates the journal's files on demand, and removes those that only a past load needed.
+//!
+//! Once the journal is wanted, one task keeps a slot free. It fills a new slot with zeros while the load is light, so
+//! that no frame has to wait for the file system to record anything.
 
 use std::{
     io::{self, IoSlice},
@@ -6,9 +9,11 @@ use std::{
     sync::{Arc, atomic::Ordering},
 };
 
-use super::{BASE_SLOTS, Journal, Slot, SlotPhase, head, replay};
+use super::{BASE_SLOTS, Journal, Slot, SlotPhase, State, head, replay};
 use crate::health::DirHealth;
+use crate::io::block_on::block_on;
 use crate::io::{DirectFile, OpenMode, is_out_of_space};
+use crate::segment::unindexed::yield_now;
 
 /// Bytes of zeros written and synced per step, which bounds the delay for commit rounds. A whole slot at once would
 /// stall them for tens of milliseconds.
@@ -20,78 +25,77 @@ pub(super) const SHRINK_TICKS: u32 = 300;
 /// A round with this many logs shows that the directory is not idle.
 const BUSY_ROUND_LOGS: usize = 4;
 
-/// How a new slot gets its blocks.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Fill {
-    /// Written once, so that no frame has to wait for the file system to record anything. The filling ends early if
-    /// the rounds need the slot.
-    Zeros,
-    /// Only allocated. Under load, zeros would take half of the disk's bandwidth.
-    Nothing,
-}
-
 /// Returns the path of a slot file.
 pub(super) fn slot_path(dir: &Path, slot: usize) -> PathBuf {
     dir.join(format!("{}-{slot}", head::FILE_NAME))
 }
 
 impl Journal {
-    /// Grows the journal if commit rounds have requested it since the last call: starts this process's incarnation if
-    /// necessary, and adds a slot. A full disk or a lack of direct writes is not an error; it results
-    /// in a smaller journal or none. Call it about once a second. Blocks.
+    /// Adds a slot if commit rounds need one, and starts this process's incarnation if necessary. A full disk or a lack
+    /// of direct writes is not an error; it results in a smaller journal or none. Group commit does this itself. Blocks.
     pub fn prepare(&self) -> io::Result<()> {
-        self.maintain(None)
+        self.prepare_now(None)
     }
 
     /// Like [`Journal::prepare`], but respects the disk reserve of `health`.
-    pub(crate) fn maintain(&self, health: Option<&DirHealth>) -> io::Result<()> {
-        let _resizing = self.resizing.lock();
-        // A round that still needs a slot says so again.
-        self.is_slot_awaited.store(false, Ordering::Relaxed);
-        let (is_wanted, quiet_ticks) = {
-            let mut state = self.state.lock();
-            state.growth_ticks =
-                state.growth_ticks.saturating_add((state.count(SlotPhase::Sealed) >= BASE_SLOTS / 2).into());
-            state.quiet_ticks = state.quiet_ticks.wrapping_add(1);
-            let is_requested = self.needs_slots.swap(false, Ordering::Relaxed) || state.cannot_grow;
-            (!std::mem::take(&mut state.has_grown) && is_requested && !state.closed, state.quiet_ticks)
-        };
-        let is_disk_short = health.is_some_and(|health| !health.has_space());
-        if is_disk_short || quiet_ticks.is_multiple_of(SHRINK_TICKS) {
-            self.shrink()?;
-        }
-        if is_wanted { self.grow(Fill::Zeros, health) } else { Ok(()) }
+    pub(crate) fn prepare_now(&self, health: Option<&DirHealth>) -> io::Result<()> {
+        let Ok(_resizing) = self.resizing.try_lock() else { return Ok(()) };
+        block_on(self.grow(health))
     }
 
-    /// Starts the journal for the next round, unless the directory has always been mostly idle. Blocks.
-    ///
-    /// On a busy disk, [`Journal::maintain`] comes too late, because it waits behind checkpoints. Meanwhile the metadata
-    /// log would wait for the syncs of all other logs.
-    pub(crate) fn start_if_busy(&self, logs_in_round: usize, health: &DirHealth) {
-        if logs_in_round >= BUSY_ROUND_LOGS || (logs_in_round > 0 && self.has_old_slot) {
-            self.keep_up(health);
-        }
+    /// Does the task's work after [`Journal::slot_due`]. Blocks for a few syncs at a time.
+    pub(crate) async fn keep_slot_free(&self, health: &DirHealth) {
+        let _resizing = self.resizing.lock().await;
+        // A failure is logged, and the next tick retries.
+        let _ = self.grow(Some(health)).await;
     }
 
-    /// Adds a slot if the next frame may find no room. Blocks for two syncs, or a few more for the first slot.
-    pub(crate) fn keep_up(&self, health: &DirHealth) {
-        let resizing = self.resizing.try_lock();
+    /// Records that the logs of a round had to sync their files because there is no journal.
+    pub(crate) fn missed(&self, logs: usize) {
         let mut state = self.state.lock();
-        let slot_bytes = u64::from(self.limits.slot_bytes);
-        let has_room = state.active.is_some() && state.position < slot_bytes / 4 * 3;
-        let can_grow = !state.closed && state.slots.len() < self.possible_slots(&state);
-        if has_room || !can_grow || state.count(SlotPhase::Free) > 0 {
-            return;
+        state.missed += logs as u64;
+        state.is_busy |= logs >= BUSY_ROUND_LOGS || (logs > 0 && self.has_old_slot);
+    }
+
+    fn lacks_free_slot(&self, state: &State) -> bool {
+        (state.is_busy || state.missed >= self.limits.patience.max(1))
+            && !state.closed
+            && state.slots.len() < self.possible_slots(state)
+            && state.count(SlotPhase::Free) == 0
+    }
+
+    /// Returns whether the rounds have used this many eighths of their last slot, or need a first one.
+    fn has_used(&self, state: &State, eighths: u64) -> bool {
+        match state.active {
+            Some(_) => state.position >= self.bytes_in(1) / 8 * eighths,
+            None => state.is_busy || !state.slots.is_empty(),
         }
-        if resizing.is_none() {
-            self.is_slot_awaited.store(true, Ordering::Relaxed);
-            return;
+    }
+
+    /// Wakes the task if no slot is free. Returns whether the next round should wait for it, because its frame may find
+    /// no room. All its logs would then sync their own files.
+    pub(crate) fn request_slot(&self) -> bool {
+        let state = self.state.lock();
+        if !self.lacks_free_slot(&state) {
+            return false;
         }
-        state.has_grown = true;
+        self.slot_due.notify_one();
+        self.has_used(&state, 6)
+    }
+
+    /// Shrinks the journal if that is due, and lets the task retry. Call it about once a second. Blocks.
+    pub(crate) fn maintain(&self, health: &DirHealth) -> io::Result<()> {
+        let mut state = self.state.lock();
+        state.growth_ticks =
+            state.growth_ticks.saturating_add((state.count(SlotPhase::Sealed) >= BASE_SLOTS / 2).into());
+        state.quiet_ticks = state.quiet_ticks.wrapping_add(1);
+        let should_shrink = !health.has_space() || state.quiet_ticks.is_multiple_of(SHRINK_TICKS);
+        let resizing = self.resizing.try_lock();
+        if state.cannot_grow {
+            self.slot_due.notify_one();
+        }
         drop(state);
-        if let Err(error) = self.grow(Fill::Nothing, Some(health)) {
-            tracing::warn!(dir = %self.dir().display(), %error, "failed to grow the journal; retrying every second");
-        }
+        if should_shrink && resizing.is_ok() { self.shrink() } else { Ok(()) }
     }
 
     /// Removes the unused slots beyond the base, also those of earlier processes. The last goes first, because a gap
@@ -119,8 +123,12 @@ impl Journal {
         Ok(())
     }
 
-    fn grow(&self, fill: Fill, health: Option<&DirHealth>) -> io::Result<()> {
-        let outcome = self.add_slot(fill, health);
+    async fn grow(&self, health: Option<&DirHealth>) -> io::Result<()> {
+        let is_due = |state: &State| self.lacks_free_slot(state) || (state.cannot_grow && !state.closed);
+        if !is_due(&self.state.lock()) {
+            return Ok(());
+        }
+        let outcome = self.add_slot(health).await;
         let had_failed = std::mem::replace(&mut self.state.lock().cannot_grow, outcome.is_err());
         match outcome {
             Err(error) if error.kind() == io::ErrorKind::Unsupported => {
@@ -134,7 +142,9 @@ impl Journal {
                 }
                 Ok(())
             }
-            other => other,
+            other => other.inspect_err(|error| {
+                tracing::warn!(dir = %self.dir().display(), %error, "failed to grow the journal; retrying every second");
+            }),
         }
     }
 
@@ -203,11 +213,8 @@ impl Journal {
         Ok(())
     }
 
-    fn add_slot(&self, fill: Fill, health: Option<&DirHealth>) -> io::Result<()> {
+    pub(super) async fn add_slot(&self, health: Option<&DirHealth>) -> io::Result<()> {
         let slot = self.state.lock().slots.len();
-        if slot >= self.limits.slots {
-            return Ok(());
-        }
         if slot == 0 {
             self.choose_folder()?;
         }
@@ -218,7 +225,7 @@ impl Journal {
             return Err(io::ErrorKind::StorageFull.into());
         }
         self.claim(slot + 1)?;
-        self.allocate(&path, len, fill)?;
+        self.allocate(&path, len, health).await?;
         let file: Arc<dyn DirectFile> = self.disk.open_direct(&path, OpenMode::Create)?;
         self.disk.sync_dir(self.dir())?;
         // The head follows the first slot, so a head without one means that it was lost.
@@ -247,7 +254,7 @@ impl Journal {
 
     /// Gives a slot file its blocks and its final length. An existing file of the right size is reused as is, since it
     /// has no valid frames.
-    fn allocate(&self, path: &Path, len: u64, fill: Fill) -> io::Result<()> {
+    async fn allocate(&self, path: &Path, len: u64, health: Option<&DirHealth>) -> io::Result<()> {
         let file = self.disk.open(path, OpenMode::Create)?;
         if file.len()? == len {
             // A killed process may not have synced the length.
@@ -262,7 +269,8 @@ impl Journal {
         let zeros = vec![0; ZERO_FILL_STEP_BYTES];
         let mut at = 0;
         while at < len {
-            if fill == Fill::Nothing || self.is_slot_awaited.load(Ordering::Relaxed) {
+            // Under load, zeros would take half of the disk's bandwidth.
+            if self.has_used(&self.state.lock(), 1) || health.is_some_and(|health| health.scheduler().has_waiting()) {
                 file.truncate(len)?;
                 return file.sync_now();
             }
@@ -270,6 +278,7 @@ impl Journal {
             file.write_at(&[IoSlice::new(&zeros[..usize::try_from(count).unwrap_or(ZERO_FILL_STEP_BYTES)])], at)?;
             file.sync_now()?;
             at += count;
+            yield_now().await;
         }
         Ok(())
     }

@@ -2,7 +2,6 @@
 //! crashes.
 
 use super::*;
-use crate::health::{DirHealth, Reserve};
 use crate::io::OpenMode;
 use crate::io::block_on::block_on;
 use crate::io::sim::{Fault, SimDisk};
@@ -42,10 +41,9 @@ fn open(disk: &SimDisk) -> (Arc<Journal>, Replayed) {
 /// Opens a journal with the given number of slots.
 fn ready(disk: &SimDisk, slots: usize) -> Arc<Journal> {
     let (journal, _) = open(disk);
-    for _ in 0..slots {
-        (0..LIMITS.patience).for_each(|_| journal.missed());
-        journal.prepare().unwrap();
-    }
+    journal.missed(LIMITS.patience as usize);
+    journal.prepare().unwrap();
+    (1..slots).for_each(|_| block_on(journal.add_slot(None)).unwrap());
     journal
 }
 
@@ -84,10 +82,10 @@ fn names(disk: &SimDisk) -> Vec<String> {
 fn the_journal_is_created_on_demand() {
     let disk = disk_with_logs(&["a-0"]);
     let (journal, replayed) = open(&disk);
-    journal.missed();
+    journal.missed(1);
     journal.prepare().unwrap();
     assert_eq!((names(&disk), journal.should_stage(500), replayed), (vec![], false, Replayed::default()));
-    journal.missed();
+    journal.missed(1);
     journal.prepare().unwrap();
     assert_eq!(names(&disk), [".goatq-has-journal", ".goatq-journal", ".goatq-journal-0"]);
     assert!(journal.should_stage(500) && journal.should_stage(2000) && !journal.should_stage(2001));
@@ -190,19 +188,23 @@ fn a_clean_shutdown_by_any_program_empties_the_journal() {
 }
 
 #[test]
-fn a_wait_during_an_earlier_tick_does_not_skip_the_zeros() {
-    let disk = disk_with_logs(&["a-0"]);
-    let (journal, _) = open(&disk);
-    let health = DirHealth::new(Arc::new(disk.clone()), Path::new(DIR), Reserve::default());
-    let tick = journal.resizing.lock();
-    journal.keep_up(&health);
-    drop(tick);
-    assert!(journal.is_slot_awaited.load(Ordering::Relaxed));
-
-    let before = disk.counters().written_bytes;
-    (0..LIMITS.patience).for_each(|_| journal.missed());
-    journal.prepare().unwrap();
-    assert!(disk.counters().written_bytes - before >= u64::from(LIMITS.slot_bytes));
+fn a_slot_gets_zeros_unless_the_rounds_wait_for_it() {
+    for (logs, is_awaited) in [(2, false), (4, true)] {
+        let disk = disk_with_logs(&["a-0"]);
+        let (journal, _) = open(&disk);
+        let writes_zeros = || {
+            let before = disk.counters().written_bytes;
+            journal.prepare().unwrap();
+            disk.counters().written_bytes - before >= u64::from(LIMITS.slot_bytes)
+        };
+        journal.missed(logs);
+        assert_eq!((journal.request_slot(), writes_zeros()), (is_awaited, !is_awaited));
+        for position in 0..2 {
+            assert!(!journal.request_slot());
+            assert!(commit(&journal, &staged_write(&disk, "a-0", 0, position, b"x")));
+        }
+        assert!(journal.request_slot() && !writes_zeros() && !journal.request_slot());
+    }
 }
 
 #[test]
@@ -235,9 +237,9 @@ fn a_full_disk_results_in_a_smaller_journal() {
     assert!(!journal.is_ready());
     disk.set_capacity(1 << 20);
     disk.inject(Fault::FailNames("goatq-journal-0".to_owned()));
-    (0..LIMITS.patience).for_each(|_| journal.missed());
     assert!(journal.prepare().is_err());
-    (0..LIMITS.patience).for_each(|_| journal.missed());
+    journal.missed(4);
+    assert!(!journal.request_slot(), "rounds do not wait for a journal that cannot grow");
     journal.prepare().unwrap();
     assert!(commit(&journal, &staged_write(&disk, "a-0", 0, 0, b"x")));
 }

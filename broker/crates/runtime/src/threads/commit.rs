@@ -1,4 +1,4 @@
-//! Runs each log directory's commits, write-back, reads and cache growth on threads of their own.
+//! Runs each log directory's commits, write-back, reads, and journal and cache growth on threads of their own.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -29,10 +29,11 @@ pub fn run_commits(dirs: &[Arc<LogDir>], workers: &Workers, tracker: &TaskTracke
         let start = |name: &str, work| spawn(format!("{name}-{number}"), &dir, tracker, work);
         let start_or_share = |name, work| start(name, work).unwrap_or_else(|work| drop(tracker.spawn(work)));
         let pacing = ThreadPacing::new(dir.commit(), workers.tuning());
-        let [paced, unpaced, files, write_back] = [(); 4].map(|()| dir.commit().clone());
+        let [paced, unpaced, slots, files, write_back] = [(); 5].map(|()| dir.commit().clone());
         if start("commit", Box::pin(async move { paced.run_commits(pacing).await })).is_err() {
             tracker.spawn(async move { unpaced.run_commits(()).await });
         }
+        start_or_share("journal", Box::pin(async move { slots.run_slots().await }));
         start_or_share("segments", Box::pin(async move { files.run_file_commits().await }));
         start_or_share("write-back", Box::pin(async move { write_back.run_write_back().await }));
         start_or_share("reads", Box::pin(reads));
