@@ -29,7 +29,7 @@ use tokio_util::sync::CancellationToken;
 use super::close::CloseReason;
 use super::deadlines::{DeadlineConfig, Deadlines, Observation};
 use super::frames::Frames;
-use super::info::{ConnectionInfo, MAX_UNAWAITED_BYTES};
+use super::info::ConnectionInfo;
 use super::memory::{ConnectionMemory, Position, ServerMemory, Transfer};
 use super::outbox::Outbox;
 use super::service::{Outcome, Service, Started};
@@ -91,8 +91,6 @@ pub(super) struct Connection {
     sending: Transfer,
     in_flight: VecDeque<InFlight>,
     window: Window,
-    /// The bytes of requests without a response that did not wait. The next request that waits stands for them.
-    unawaited_bytes: usize,
     held: Option<PendingFrame>,
     /// Whether new requests must wait for the last in-flight request to complete.
     exclusive: bool,
@@ -127,7 +125,6 @@ impl Connection {
             sending: Transfer::default(),
             in_flight: VecDeque::new(),
             window: Window::default(),
-            unawaited_bytes: 0,
             held: None,
             exclusive: false,
             outbox: Outbox::default(),
@@ -387,10 +384,7 @@ impl Connection {
             Started::Alone(future) => (first_poll(future), true),
         };
         let progress = match polled {
-            Ok(Outcome::NoReply) => {
-                self.unawaited_bytes = (self.unawaited_bytes + bytes).min(MAX_UNAWAITED_BYTES);
-                return self.respond(Outcome::NoReply);
-            }
+            Ok(Outcome::NoReply) => return self.respond(Outcome::NoReply),
             Ok(outcome) if self.in_flight.is_empty() => return self.respond(outcome),
             Ok(outcome) => {
                 self.exclusive = matches!(outcome, Outcome::Close(_));
@@ -411,7 +405,7 @@ impl Connection {
     }
 
     fn enter_window(&mut self, request_bytes: usize) -> PendingWrite {
-        let bytes = request_bytes + std::mem::take(&mut self.unawaited_bytes);
+        let bytes = self.info.take_awaited_bytes(request_bytes);
         let started = self.started.elapsed();
         self.window.on_start(bytes, self.horizon(), started);
         if self.is_window_full() {

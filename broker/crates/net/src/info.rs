@@ -18,7 +18,7 @@ use super::timer::LazyTimer;
 
 /// Of the requests without a response, one in this many bytes waits for the disk. If all did, the limit on requests in
 /// flight would tie small ones to the disk's latency.
-pub(crate) const MAX_UNAWAITED_BYTES: usize = 64 << 10;
+const MAX_UNAWAITED_BYTES: u64 = 64 << 10;
 
 /// A connection's peer, listener and authentication state.
 #[derive(Debug)]
@@ -70,8 +70,16 @@ impl ConnectionInfo {
 
     /// Counts a request that gets no response. Returns whether it must wait for the disk, to slow its client down.
     pub fn is_due_to_wait(&self, bytes: u64) -> bool {
-        let before = self.extensions().unacknowledged_bytes.fetch_add(bytes, Ordering::Relaxed);
-        before % MAX_UNAWAITED_BYTES as u64 + bytes >= MAX_UNAWAITED_BYTES as u64
+        self.extensions().unawaited_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes >= MAX_UNAWAITED_BYTES
+    }
+
+    /// Returns the bytes that a waiting request stands for: its own, and if it is due to wait, those before it.
+    pub(crate) fn take_awaited_bytes(&self, own_bytes: usize) -> usize {
+        let unawaited = &self.extensions().unawaited_bytes;
+        if unawaited.load(Ordering::Relaxed) < MAX_UNAWAITED_BYTES {
+            return own_bytes;
+        }
+        (unawaited.swap(0, Ordering::Relaxed) as usize).clamp(own_bytes, own_bytes + MAX_UNAWAITED_BYTES as usize)
     }
 
     pub(crate) fn latest_holder(&self) -> Holder {
@@ -166,14 +174,15 @@ impl ThrottleTime {
     }
 }
 
-/// Holds one value per type until the connection closes, so that its `Drop` can react to the disconnect.
+/// Holds one value per type until the connection closes, so that its `Drop` can react to the disconnect. It also has
+/// the private state of [`ConnectionInfo`], which is released and cannot grow.
 #[derive(Default)]
 pub struct DisconnectGuard {
     values: Mutex<Vec<Box<dyn Any + Send + Sync>>>,
     departure: Departure,
     peer: Identity,
-    /// The total size of the requests without a response.
-    unacknowledged_bytes: AtomicU64,
+    /// The requests without a response, since the last one that waited for the disk.
+    unawaited_bytes: AtomicU64,
 }
 
 #[derive(Default)]
