@@ -33,7 +33,6 @@ pub(crate) const HEDGE_DELAY: Duration = Duration::from_secs(1);
 const MAX_HEDGES: usize = 3;
 const BACKOFF: ExponentialBackoff = ExponentialBackoff::from_millis(25, 1_000);
 const MAX_IDLE_PER_BROKER: usize = 4;
-const CONNECTION_CLOSED: &str = "the broker closed the connection";
 
 /// Opens authenticated connections. It reports a rejected login as [`io::ErrorKind::PermissionDenied`].
 pub trait Connector: Send + Sync {
@@ -304,24 +303,18 @@ fn portable_version(key: ApiKey) -> i16 {
 }
 
 fn connection_error(target: Target, error: &io::Error) -> AdminError {
+    let closed =
+        |message: &str| AdminError { is_connection_closed: true, ..AdminError::new(ErrorKind::Unreachable, message) };
     let error = match error.kind() {
         io::ErrorKind::PermissionDenied => AdminError::new(ErrorKind::Unauthenticated, error.to_string()),
-        io::ErrorKind::UnexpectedEof if error.get_ref().is_none() => {
-            AdminError::new(ErrorKind::Unreachable, CONNECTION_CLOSED)
-        }
+        io::ErrorKind::UnexpectedEof if error.get_ref().is_none() => closed("the broker closed the connection"),
+        // A connector reports this if the broker closes the connection on its probe.
+        io::ErrorKind::ConnectionAborted => closed(&error.to_string()),
         _ => AdminError::new(ErrorKind::Unreachable, error.to_string()),
     };
     match target {
         Target::Any => error,
         Target::Broker(id) => error.about(format_args!("broker {id}")),
-    }
-}
-
-impl AdminError {
-    /// Whether the broker closed the connection instead of responding, to the request or to a [`Connector`]'s probe.
-    /// Only the message tells: a connector reports its probe as text, and [`ErrorKind`] is released and cannot grow.
-    pub(crate) fn is_connection_closed(&self) -> bool {
-        self.message.ends_with(CONNECTION_CLOSED)
     }
 }
 
@@ -360,9 +353,9 @@ mod tests {
     #[test]
     fn a_closed_connection_is_told_from_other_failures() {
         for target in [Target::Any, Target::Broker(1)] {
-            let is_closed = |error: io::Error| connection_error(target, &error).is_connection_closed();
+            let is_closed = |error: io::Error| connection_error(target, &error).is_connection_closed;
             assert!(is_closed(io::ErrorKind::UnexpectedEof.into()));
-            assert!(is_closed(io::Error::other("host:9092: the broker closed the connection")));
+            assert!(is_closed(io::Error::new(io::ErrorKind::ConnectionAborted, "host:9092: closed")));
             assert!(!is_closed(io::Error::new(io::ErrorKind::UnexpectedEof, "tls handshake eof")));
             assert!(!is_closed(io::ErrorKind::ConnectionReset.into()));
             assert!(!is_closed(timed_out()));

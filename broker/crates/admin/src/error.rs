@@ -29,6 +29,9 @@ pub struct AdminError {
     #[serde(serialize_with = "code_name")]
     pub code: Option<ErrorCode>,
     pub message: String,
+    /// The broker closed the connection instead of responding.
+    #[serde(skip)]
+    pub is_connection_closed: bool,
 }
 
 fn code_name<S: Serializer>(code: &Option<ErrorCode>, serializer: S) -> Result<S::Ok, S::Error> {
@@ -37,7 +40,7 @@ fn code_name<S: Serializer>(code: &Option<ErrorCode>, serializer: S) -> Result<S
 
 impl AdminError {
     pub fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
-        Self { kind, code: None, message: message.into() }
+        Self { kind, code: None, message: message.into(), is_connection_closed: false }
     }
 
     /// Prefixes the message with the resource that it concerns.
@@ -104,7 +107,7 @@ impl From<ErrorCode> for AdminError {
             }
             _ => (Failed, "the request failed"),
         };
-        Self { kind, code: Some(code), message: message.to_owned() }
+        Self { code: Some(code), ..Self::new(kind, message) }
     }
 }
 

@@ -30,7 +30,7 @@ impl Admin {
                 let reported = match response {
                     Ok(activity) if activity.node_id.is_none_or(|found| found == id) => activity.profile,
                     // Kafka and the oldest release do not know the request.
-                    Err(error) if error.is_connection_closed() => None,
+                    Err(error) if error.is_connection_closed => None,
                     Err(error) if error.kind == ErrorKind::Denied => return Err(error),
                     _ => {
                         unreachable.insert(id);

@@ -400,7 +400,9 @@ fn explain_probe(error: ClientError) -> io::Error {
             "the node accepts connections but does not respond: it has no metadata quorum or is still starting. Its \
              /readyz endpoint gives the reason"
         }
-        ClientError::Io(error) if error.kind() == io::ErrorKind::UnexpectedEof => "the broker closed the connection",
+        ClientError::Io(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
+            return io::Error::new(io::ErrorKind::ConnectionAborted, "the broker closed the connection");
+        }
         ClientError::Response(ResponseError::Length { .. }) => "this is not a Kafka listener",
         error => return io::Error::other(error),
     })
@@ -415,11 +417,12 @@ impl Connector for TcpConnector {
             let mut failures = Vec::new();
             for (host, port) in &self.servers {
                 match self.open(host, *port, true).await {
-                    Err(error) if error.kind() != io::ErrorKind::PermissionDenied => failures.push(error.to_string()),
+                    Err(error) if error.kind() != io::ErrorKind::PermissionDenied => failures.push(error),
                     result => return result,
                 }
             }
-            Err(io::Error::other(failures.join("\n")))
+            let kind = failures.last().map_or(io::ErrorKind::Other, io::Error::kind);
+            Err(io::Error::new(kind, Vec::from_iter(failures.iter().map(io::Error::to_string)).join("\n")))
         })
     }
 }

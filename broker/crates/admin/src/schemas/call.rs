@@ -26,7 +26,7 @@ pub(super) fn is_off(error: &AdminError) -> bool {
 }
 
 fn off(message: &str) -> AdminError {
-    AdminError { kind: ErrorKind::Conflict, code: Some(ErrorCode::PolicyViolation), message: message.to_owned() }
+    AdminError { code: Some(ErrorCode::PolicyViolation), ..AdminError::new(ErrorKind::Conflict, message) }
 }
 
 impl Admin {
@@ -67,7 +67,7 @@ impl RegistryCall {
     async fn exchange(&self, admin: &Admin) -> Result<SchemaRegistryResponse> {
         for _ in 0..2 {
             match admin.send(Target::Any, &self.0, VERSION).await {
-                Err(error) if error.is_connection_closed() => drop(admin.try_cluster().await?),
+                Err(error) if error.is_connection_closed => drop(admin.try_cluster().await?),
                 result => return result,
             }
         }
