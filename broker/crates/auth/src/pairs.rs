@@ -1,8 +1,8 @@
 //! Paired credentials: one password that goatQ has stored for both SCRAM mechanisms.
 //!
 //! Kafka's tools change one mechanism at a time, so the other half of a pair would keep the old password valid. The
-//! controller therefore deletes both halves with any change to the user. Credentials that a client has set through
-//! Kafka's API are independent, as in Kafka.
+//! controller therefore deletes the half that a change does not name. The broker keeps that half if the nodes or the
+//! caller log in with it. Credentials that a client has set through Kafka's API are independent, as in Kafka.
 //!
 //! The halves share a salt that starts with a marker. Every release, backup and mirror keeps a salt as it is, so pairs
 //! need no format level.
