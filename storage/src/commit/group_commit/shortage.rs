@@ -9,6 +9,9 @@
 //! 3. They return when they carry less than the journal would: the load has fallen, or the disk is short of operations.
 //!    The next attempt backs off.
 //! 4. A measured bandwidth expires, because disks and their other work change.
+//!
+//! `Flow::is_behind` cannot replace the measurement. With ample memory, write-back takes its half of a full disk
+//! without falling behind.
 
 use std::time::Duration;
 

@@ -32,7 +32,7 @@ pub(super) fn slot_path(dir: &Path, slot: usize) -> PathBuf {
 
 impl Journal {
     /// Adds a slot if commit rounds need one, and starts this process's incarnation if necessary. A full disk or a lack
-    /// of direct writes is not an error; it results in a smaller journal or none. Group commit does this itself. Blocks.
+    /// of direct writes is not an error; it results in a smaller journal or none. Group commit does it too. Blocks.
     pub fn prepare(&self) -> io::Result<()> {
         self.prepare_now(None)
     }
