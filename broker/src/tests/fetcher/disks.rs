@@ -1,6 +1,7 @@
 //! Leaders and followers whose disks are full or stalled.
 
 use goatq_controller::decide::topics::{CreateTopics, ManualAssignment, NewTopic};
+use goatq_runtime::clock::Clock;
 use goatq_storage::io::sim::SimDisk;
 
 use super::*;
@@ -89,6 +90,36 @@ async fn a_follower_that_cannot_sync_leaves_the_isr_and_acknowledges_nothing() {
 
     disk.resume();
     set_stalled(false);
+    wait_for_isr(&node, &[LEADER, FOLLOWER]).await;
+    follower.shutdown().await;
+    node.shutdown().await;
+}
+
+/// Lets the follower's timeouts pass quickly.
+struct FastClock(Arc<dyn Clock>);
+
+impl Clock for FastClock {
+    fn monotonic(&self) -> Duration {
+        self.0.monotonic() * 100
+    }
+
+    fn wall_ms(&self) -> i64 {
+        self.0.wall_ms()
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_reports_a_hung_log_in_a_directory_that_seems_well() {
+    let node = leader_on(Arc::new(SimDisk::new(1)), &SETTINGS).await;
+    let leader = node.node().partitions.get("t", 0).unwrap();
+    let mut follower = Follower::on(&node, Arc::new(SimDisk::new(2)), Path::new("/f"), Reserve::default());
+    follower.parts.clock = Arc::new(FastClock(node.node().clock.clone()));
+    follower.fetch();
+    commit(&leader, "a").await;
+    wait_for_isr(&node, &[LEADER]).await;
+    assert!(follower.partition.has_undurable() && follower.partition.can_store());
+
+    follower.sync();
     wait_for_isr(&node, &[LEADER, FOLLOWER]).await;
     follower.shutdown().await;
     node.shutdown().await;

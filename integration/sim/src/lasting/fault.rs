@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use goatq_controller::image::PartitionImage;
 use rand::RngExt;
 use rand::rngs::StdRng;
 
@@ -85,6 +86,12 @@ impl Fault {
         };
         faults.push(Self { node, kind });
         faults
+    }
+
+    /// Drops the calls of one of a partition's followers to its leader.
+    pub(crate) fn cut_link(partition: &PartitionImage) -> Option<Self> {
+        let node = *partition.isr.iter().find(|id| **id != partition.leader)?;
+        Some(Self { node, kind: Kind::Blocked(Calls::To(partition.leader), Some(PORT), Action::Drop) })
     }
 
     /// The nodes of which the cluster may give up one. Either end of a broken link can take the blame.

@@ -32,6 +32,8 @@ const TICK: Duration = Duration::from_millis(10);
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a fault may keep the healthy nodes from their work.
 const DEADLINE: Duration = Duration::from_secs(15);
+/// Multiples of this seed always cut a link that replicates.
+const CUT_LINK_SEEDS: u64 = 25;
 /// How long a follower that cannot reach its leader may stay in the ISR.
 const LINK_DEADLINE: Duration = Duration::from_secs(8);
 /// How long the clients go on after the deadline.
@@ -48,7 +50,7 @@ const RESTART_DELAY: Duration = Duration::from_secs(10);
 /// The process must have installed [`log_lines::layer`].
 pub fn run_lasting(seed: u64, options: Options) -> (Report, String) {
     let mut run = Run::new(seed, options);
-    let outcome = run.start().and_then(|()| run.suffer()).and_then(|()| run.recover());
+    let outcome = run.start().and_then(|()| run.suffer(seed)).and_then(|()| run.recover());
     let Run { simulation, expected, scenario, .. } = run;
     (Report::new(seed, &simulation.shared, simulation.sim.elapsed(), expected.faults.len(), outcome), scenario)
 }
@@ -145,9 +147,14 @@ impl Run {
     }
 
     /// Runs the phases in which the faults last.
-    fn suffer(&mut self) -> Result<(), String> {
+    fn suffer(&mut self, seed: u64) -> Result<(), String> {
         let controller = self.simulation.roles().controller.ok_or("there is no controller before the fault")?;
-        self.expected.faults = Fault::draw(&self.topology, controller, &mut self.simulation.rng);
+        self.expected.faults = if seed.is_multiple_of(CUT_LINK_SEEDS) {
+            let image = self.expected.image(&self.simulation.nodes());
+            vec![load_partitions(&image).first().and_then(|it| Fault::cut_link(it)).ok_or("the load has no follower")?]
+        } else {
+            Fault::draw(&self.topology, controller, &mut self.simulation.rng)
+        };
         self.scenario += &format!(", controller {controller}: {:?}", self.expected.faults);
         self.simulation.note(&self.scenario);
         self.expected.faults.clone().into_iter().for_each(|fault| self.inject(fault));
