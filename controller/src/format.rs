@@ -80,6 +80,8 @@ gates! {
     Maintenance = 4,
     /// The settings on which leaders and the controller must agree are stored in the metadata.
     ClusterSettings = 5,
+    /// The controller asks leaders to drain before it moves their leaderships.
+    Handovers = 5,
     /// Voters tell a broker which others cannot reach it.
     CutLinks = 5,
 }

@@ -58,6 +58,7 @@ mod forks;
 mod format;
 mod formation;
 mod full_brokers;
+mod handover;
 mod identity;
 mod leader;
 mod links;
@@ -82,6 +83,7 @@ pub use activity::{CommitTotals, QuorumActivity};
 pub use beacons::SilenceConfig;
 use calls::LeaderRequest;
 pub use clocks::CompareClock;
+pub use handover::BeginHandover;
 pub use reports::{BrokerReport, DescribeUsage, ExtendedReport, Usage};
 pub use restarts::RecentAddresses;
 use writer::Submission;
@@ -347,6 +349,7 @@ struct Running {
     clocks: Mutex<Option<(u64, crate::clocks::Readings)>>,
     /// This node's static values of the settings that elections rely on.
     file_settings: std::sync::OnceLock<crate::decide::settings::FileSettings>,
+    handovers: handover::Handovers,
     /// Held while the membership changes.
     membership_lock: tokio::sync::Mutex<()>,
     local: HostNode,

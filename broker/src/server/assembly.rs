@@ -213,14 +213,10 @@ impl RunningNode {
             self.node.share_states.shut_down();
         }
         if let Some(registration) = self.registration.as_ref().filter(|_| config.quorum.controlled_shutdown) {
-            let drain = goatq_partition::drain(self.node.partitions.all()).await;
-            let handover = controlled_shutdown(registration, config.quorum.election_timeout);
-            tokio::pin!(handover);
-            tokio::select! {
-                biased;
-                () = &mut handover => {}
-                () = drain.finish() => handover.await,
-            }
+            let mut movable = self.node.partitions.all();
+            movable.retain(|partition| !partition.is_stalled() && partition.in_sync_replicas() > 1);
+            goatq_partition::begin_handover(movable).await;
+            controlled_shutdown(registration, config.quorum.election_timeout).await;
         }
         controller.resign(QUORUM_HANDOVER_TIMEOUT.max(config.quorum.election_timeout)).await;
     }

@@ -17,7 +17,7 @@ use goatq_controller::decide::{Command, Context, Decision};
 use goatq_controller::feature::SupportedFeatures;
 use goatq_controller::record::{PartitionRecord, TopicRecord};
 use goatq_partition::fetch::planner::{Isolation, ReadBounds};
-use goatq_partition::validate::{AppendTime, ValidationMode};
+use goatq_partition::validate::ValidationMode;
 use goatq_partition::{
     Assignment, ClientAppend, LeaderRecords, Partition, PartitionContext, PartitionName, PartitionRegistry,
 };
@@ -245,7 +245,7 @@ fn batch(value: &str) -> bytes::Bytes {
 
 fn produce(partition: &Partition, value: &str) -> goatq_partition::Appended {
     let options = ClientAppend { version: 9, all_in_sync: true, admission: None, pace: ValidationMode::InPassing };
-    partition.append(Some(batch(value).into()), options, AppendTime::at(1), None, |_| true).expect("appended")
+    partition.append_client(Some(batch(value).into()), options, 1).expect("appended")
 }
 
 async fn wait_for_isr(node: &RunningNode, expected: &[i32]) {

@@ -65,7 +65,7 @@ impl LeaderRequest for AlterPartitionReassignments {
                     }
                 }
             }
-            controller.submit_once_formed(self).await
+            controller.submit_with_handover(self).await
         }
         .boxed()
     }
@@ -116,7 +116,7 @@ impl Controller {
     async fn balance_once(&self, balancer: &mut Balancer, image: &SharedImage, settings: &BalanceSettings) {
         let mut due = balancer.schedule.poll(image, settings, self.running.started.elapsed());
         if VacateBrokers::is_needed(image) {
-            match self.submit_here(VacateBrokers).await {
+            match self.submit_with_handover(VacateBrokers).await {
                 Ok(partitions) => tracing::info!(partitions, "moved leaderships off brokers in maintenance"),
                 Err(error) => tracing::debug!(%error, "failed to move leaderships off brokers in maintenance"),
             }
@@ -244,7 +244,7 @@ impl Controller {
             changes.push(change);
         }
         let command = PlannedReassignments { topics: topics.into_iter().collect(), planned_on: image.clone() };
-        let results = self.submit_here(command).await;
+        let results = self.submit_with_handover(command).await;
         let results =
             results.inspect_err(|error| tracing::debug!(%error, "balancer failed to submit reassignments")).ok()?;
         let mut accepted = BTreeSet::new();
@@ -268,7 +268,7 @@ impl Controller {
         if partitions.as_ref().is_some_and(Vec::is_empty) {
             return;
         }
-        match self.submit_here(ElectLeaders { election: Election::Preferred, partitions }).await {
+        match self.submit_with_handover(ElectLeaders { election: Election::Preferred, partitions }).await {
             Ok(results) => {
                 let elected = results.iter().filter(|(_, _, result)| result.is_ok()).count();
                 if elected > 0 {

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::time::Instant;
 
 use super::{
-    CompareClock, Controller, QuorumStatus, SubmitError,
+    BeginHandover, CompareClock, Controller, QuorumStatus, SubmitError,
     beacons::BeaconCall,
     disconnects::ConfirmLoss,
     export::ReadSnapshot,
@@ -196,9 +196,9 @@ calls! {
     ConfigureWithOwner, SetMirrorOwner, SwapSqsValue,
     ChangeMirror, CreateMirror,
     AllocateProducerIds, AlterPartition, AssignDirectories, ChangeBroker, CreateAcls,
-    DeleteAcls, DeleteTopics, ElectLeaders, ElectLongest, ReportLosses, UnregisterBroker;
+    DeleteAcls, DeleteTopics, ElectLongest, ReportLosses, UnregisterBroker;
     AlterConfigs, IncrementalAlterConfigs, CompareClock, CreatePartitions, CreateTopics, DescribeUsage, ReadSnapshot,
-    AlterPartitionReassignments, ExtendedReport,
+    AlterPartitionReassignments, BeginHandover, ElectLeaders, ExtendedReport,
     AddVoter, Announce, BrokerHeartbeat, Describe, DescribeFormat, ForgetNode, LogDiverged, ProbeLog,
     DescribeSettings, Identify, ReportSettings,
     BeaconCall, ConfirmLoss, RegisterBroker, RemoveVoter, RequestStop, Superseded, UpdateFeatures, WantHeartbeat

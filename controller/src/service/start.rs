@@ -134,6 +134,7 @@ async fn open_and_run(
         own_moves: Default::default(),
         clocks: Default::default(),
         file_settings: Default::default(),
+        handovers: Default::default(),
         membership_lock: tokio::sync::Mutex::default(),
         local,
         directory_id: config.directory_id,
@@ -145,9 +146,7 @@ async fn open_and_run(
         quorum_contact: Mutex::new(Instant::now()),
         planted: config.planted,
     };
-    let controller = Controller { running: Arc::new(running) };
-    spawn_stale_resubmitter(&controller, stale_receiver);
-    Ok(controller)
+    Ok(Controller { running: Arc::new(running) }).inspect(|it| spawn_stale_resubmitter(it, stale_receiver))
 }
 
 fn history_guard(log: LogReader, limits: Limits) -> Arc<HistoryGuard> {

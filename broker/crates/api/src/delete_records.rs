@@ -10,7 +10,7 @@ use goatq_cluster::tiering::TierError;
 use goatq_config::schemas::TOPIC as SCHEMAS;
 use goatq_controller::decide::log_starts::{LogStart, RecordLogStarts};
 use goatq_controller::image::AclOperation;
-use goatq_partition::Partition;
+use goatq_partition::{Partition, Writer};
 use goatq_protocol::message::delete_records::{
     DeleteRecordsPartition, DeleteRecordsPartitionResult, DeleteRecordsRequest, DeleteRecordsResponse,
     DeleteRecordsTopicResult,
@@ -98,7 +98,7 @@ async fn delete(
         return Err(ErrorCode::InvalidTopicException);
     }
     let partition = find_leader_partition(cx, topic, requested.partition_index, -1)?;
-    partition.wait_for_switch().await;
+    let permit = partition.permit(Writer::Internal).await.map_err(|_| ErrorCode::KafkaStorageError)?;
     let config = partition.config();
     if (config.compact && !config.delete) || partition.is_mirrored() || (keeps_schemas && topic == SCHEMAS) {
         return Err(ErrorCode::PolicyViolation);
@@ -115,7 +115,7 @@ async fn delete(
     if is_tiered {
         return Ok(Deleted { partition, offset, leader_epoch, is_tiered });
     }
-    partition.advance_start_offset(offset).map_err(|error| match error {
+    permit.advance_start_offset(offset).map_err(|error| match error {
         LogError::OutOfRange { .. } => ErrorCode::OffsetOutOfRange,
         error => {
             log_limited!(partition.log_limiter, error, ?partition, %error, "DeleteRecords failed to advance the log start offset; returning KAFKA_STORAGE_ERROR");

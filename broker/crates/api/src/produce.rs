@@ -4,14 +4,13 @@
 //! Versions 0-2 are advertised but rejected, as in Kafka (KAFKA-18659). No client can produce to internal topics,
 //! whereas Kafka allows the client id `__admin_client`.
 //!
-//! The handler has two stages. The first appends without waiting, in the order the connection's requests were read. (A
-//! transaction's first batch in a partition is appended only after the coordinator confirms it; see `transaction`.) The
-//! second waits until the records are durable locally (`acks=1`) or on all in-sync replicas (`acks=all`). Unlike in
-//! Kafka, `acks=1` means the records are on the leader's disk. Some `acks=0` requests wait for it too, which slows
-//! their connection down to the disk's speed.
+//! The handler has two stages. The first appends without waiting, in the order the connection's requests were read. The
+//! second appends what must wait for its permit, its validation or its transaction's coordinator, while the connection
+//! reads nothing. It then waits until the records are durable locally (`acks=1`) or on all in-sync replicas
+//! (`acks=all`). Unlike in Kafka, `acks=1` means the records are on the leader's disk. Some `acks=0` requests wait for
+//! it too, which slows their connection down to the disk's speed.
 
 mod acks;
-mod admission;
 mod append;
 mod first_stage;
 mod offload;
@@ -26,8 +25,8 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use goatq_auth::quotas::QuotaType;
 use goatq_net::Outcome;
-use goatq_partition::validate::{AppendTime, ValidationMode};
-use goatq_partition::{AppendError, Appended, ClientAppend, Partition};
+use goatq_partition::validate::ValidationMode;
+use goatq_partition::{AppendError, Appended, ClientAppend, Partition, Writer};
 use goatq_protocol::message::produce::{ProduceRequest, ProduceResponse, TopicProduceResponse};
 use goatq_protocol::wire::Records;
 use goatq_protocol::{ErrorCode, KafkaApi};
@@ -35,7 +34,7 @@ use goatq_storage::transaction::ProducerEpoch;
 use tokio::time::Instant;
 
 use self::acks::{AckRule, PendingAck, wait_for_acks};
-use self::admission::Obstacles;
+use self::append::RequestAppends;
 use self::first_stage::AppendStage;
 use self::response::{
     Failure, ResponseIndex, build_reply, complete_without_acks, failed, first_failure, reject_topic, success,
@@ -63,6 +62,11 @@ impl Acks {
         }
     }
 
+    fn writer(self, records: Option<&Records>) -> Writer {
+        let bytes = records.map_or(0, Records::len);
+        if self == Self::None { Writer::ProducerWithoutAcks { bytes } } else { Writer::Producer { bytes } }
+    }
+
     fn append_options(self, cx: &RequestContext) -> ClientAppend {
         let all_in_sync = self == Self::AllInSync;
         ClientAppend { version: cx.api_version, all_in_sync, admission: None, pace: ValidationMode::InPassing }
@@ -76,10 +80,9 @@ struct UnverifiedAppend {
     records: Option<Records>,
     producer: ProducerEpoch,
     sequence: i32,
-    time: AppendTime,
 }
 
-/// Records that would hold up the network thread: they are expensive to validate, or their partition switches its log.
+/// Records that would hold up the network thread: they are expensive to validate, or have no permit yet.
 struct OffloadedAppend {
     response_index: ResponseIndex,
     partition: Arc<Partition>,
@@ -89,27 +92,6 @@ struct OffloadedAppend {
 }
 
 pub(crate) fn start(cx: RequestContext, request: ProduceRequest) -> Stage<impl Future<Output = Outcome>> {
-    let obstacles = Obstacles::of(&cx, &request);
-    if obstacles.is_empty() {
-        return match start_append(cx, request) {
-            Stage::Completed(outcome) => Stage::Completed(outcome),
-            Stage::Waiting(completion) => Stage::Waiting(completion.left_future()),
-            Stage::Exclusive(completion) => Stage::Exclusive(completion.left_future()),
-        };
-    }
-    let delayed = async move {
-        let reserved = obstacles.wait(&cx).await;
-        let stage = start_append(cx, request);
-        drop(reserved);
-        match stage {
-            Stage::Completed(outcome) => outcome,
-            Stage::Waiting(completion) | Stage::Exclusive(completion) => completion.await,
-        }
-    };
-    Stage::Exclusive(delayed.boxed().right_future())
-}
-
-fn start_append(cx: RequestContext, request: ProduceRequest) -> Stage<impl Future<Output = Outcome>> {
     let acks = Acks::from_wire(request.acks).ok_or(ErrorCode::InvalidRequiredAcks);
     let acks = match transaction::check(&cx, &request).and(acks) {
         Ok(acks) => acks,
@@ -124,13 +106,12 @@ fn start_append(cx: RequestContext, request: ProduceRequest) -> Stage<impl Futur
     let throttle_time_ms = cx.record_quota_usage(KafkaApi::Produce, QuotaType::Produced, || cx.size);
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     let transaction = request.transactional_id;
-    let time = AppendTime { now_ms: cx.node.clock.wall_ms(), unchecked_ms: cx.node.clock.unchecked_ms() };
     let partitions = request.topic_data.iter().map(|topic| topic.partition_data.len()).sum();
-    let mut append = AppendStage::new(&cx, acks, time, partitions);
+    let mut append = AppendStage::new(&cx, acks, partitions);
     let topics = request.topic_data.into_iter().enumerate();
     let mut responses: Vec<_> = topics.map(|(position, topic)| append.topic(position, topic)).collect();
-    append.charge_unused_bytes();
-    let AppendStage { mut pending, mut unverified, offloaded, cost, not_appended, is_idempotent, .. } = append;
+    let AppendStage { mut appends, mut pending, mut unverified, offloaded, cost, not_appended, is_idempotent, .. } =
+        append;
     let blocks_connection = !unverified.is_empty() || !offloaded.is_empty();
     if !blocks_connection {
         pipeline::record_refusals(&cx, &not_appended, &responses);
@@ -151,12 +132,13 @@ fn start_append(cx: RequestContext, request: ProduceRequest) -> Stage<impl Futur
     let deadline = Instant::now() + timeout;
     let mut rule = AckRule { acks, deadline, would_duplicate: acks != Acks::None && !is_idempotent };
     let completion = async move {
-        pending.extend(append_remaining(&cx, acks, offloaded, time, &mut unverified, &mut responses).await);
+        pending.extend(append_remaining(&cx, &mut appends, offloaded, &mut unverified, &mut responses).await);
         if let Some(id) = transaction
             && !unverified.is_empty()
         {
-            pending.extend(transaction::verify_and_append(&cx, &id, acks, unverified, &mut responses).await);
+            pending.extend(transaction::verify_and_append(&cx, &id, &mut appends, unverified, &mut responses).await);
         }
+        drop(appends);
         if blocks_connection {
             // As in Kafka, the timeout starts after the last append.
             rule.deadline = Instant::now() + timeout;
@@ -180,9 +162,8 @@ fn start_append(cx: RequestContext, request: ProduceRequest) -> Stage<impl Futur
 /// Returns the acknowledgements to wait for.
 async fn append_remaining(
     cx: &RequestContext,
-    acks: Acks,
+    appends: &mut RequestAppends,
     offloaded: Vec<OffloadedAppend>,
-    time: AppendTime,
     unverified: &mut Vec<UnverifiedAppend>,
     responses: &mut [TopicProduceResponse],
 ) -> Vec<PendingAck> {
@@ -192,10 +173,10 @@ async fn append_remaining(
             record_append_result(responses, response_index, partition, Err(failure));
             continue;
         }
-        let options = ClientAppend { pace: mode, ..acks.append_options(cx) };
-        match offload::append_later(cx, &partition, records.clone(), options, time).await {
+        let options = ClientAppend { pace: mode, ..appends.acks.append_options(cx) };
+        match offload::append_later(cx, appends, &partition, records.clone(), options).await {
             Err(AppendError::NotInTransaction { producer, sequence }) => {
-                unverified.push(UnverifiedAppend { response_index, partition, records, producer, sequence, time });
+                unverified.push(UnverifiedAppend { response_index, partition, records, producer, sequence });
             }
             appended => {
                 pending.extend(record_append_result(responses, response_index, partition, appended.map_err(Into::into)))

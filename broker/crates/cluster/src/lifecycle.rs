@@ -11,8 +11,9 @@ use goatq_controller::decide::directories::{AssignDirectories, PlacedReplica};
 use goatq_controller::decide::losses::{ReportLosses, ShortReplica};
 use goatq_controller::image::{MetadataImage, PartitionImage};
 use goatq_controller::liveness::{BrokerHeartbeat, HeartbeatOutcome};
-use goatq_controller::service::SubmitError;
+use goatq_controller::service::{BeginHandover, SubmitError};
 use goatq_partition::directories::Directories;
+use goatq_partition::{PartitionRegistry, begin_handover};
 use goatq_runtime::backoff::ExponentialBackoff;
 use goatq_runtime::telemetry::health::{Health, Phase};
 use goatq_runtime::threads::offload::Offload;
@@ -353,6 +354,20 @@ pub async fn report_later_losses(
             result = report_losses(&registration, vec![found], offload) => if result.is_err() { return },
         }
     }
+}
+
+/// Drains the partitions whose leadership the active controller is about to move.
+pub fn serve_handovers(controller: &Controller, partitions: &Arc<PartitionRegistry>) {
+    let partitions = Arc::downgrade(partitions);
+    controller.on_handover(Box::new(move |BeginHandover(requested)| {
+        let find = |(topic_id, index, leader_epoch)| {
+            partitions
+                .upgrade()?
+                .get_by_id(topic_id, index)
+                .filter(|partition| partition.leader_epoch() == leader_epoch)
+        };
+        Box::pin(begin_handover(requested.into_iter().filter_map(find).collect()))
+    }));
 }
 
 /// Hands over every leadership that another replica can take, so that clients do not wait on a stopped broker.

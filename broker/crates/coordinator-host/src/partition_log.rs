@@ -8,7 +8,7 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use goatq_coordinator::runtime::log::{CoordinatorLog, LogReadError, WriteError};
 use goatq_partition::fetch::planner::Isolation;
-use goatq_partition::{CommitError, InternalAppendError, Partition};
+use goatq_partition::{CommitError, InternalAppendError, Partition, Writer};
 use goatq_storage::log::Batches;
 use goatq_storage::transaction::{TxnEnd, VerificationGuard};
 
@@ -59,8 +59,13 @@ impl CoordinatorLog for PartitionLog {
         Ok(self.partition.end_transaction(end, now_ms).map_err(write_error)?.base_offset)
     }
 
-    fn is_paused(&self) -> bool {
-        self.partition.must_wait_for_switch()
+    fn try_permit(&self) -> Option<Box<dyn Send>> {
+        // On a stalled disk the coordinator goes on, and only its appends fail.
+        Some(Box::new(self.partition.try_permit(Writer::Internal).transpose()?))
+    }
+
+    fn permit(&self) -> BoxFuture<'_, Box<dyn Send>> {
+        async { Box::new(self.partition.permit(Writer::Internal).await) as Box<dyn Send> }.boxed()
     }
 
     fn start_offset(&self) -> i64 {

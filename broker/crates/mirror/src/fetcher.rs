@@ -14,7 +14,7 @@ use std::time::Duration;
 use bytestring::ByteString;
 use goatq_controller::image::ProducerIdRanges;
 use goatq_controller::record::MirrorTopicRecord;
-use goatq_partition::Partition;
+use goatq_partition::{Partition, Writer};
 use goatq_protocol::message::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic, PartitionData};
 use goatq_protocol::message::list_offsets::{EARLIEST_TIMESTAMP, LATEST_TIMESTAMP};
 use goatq_protocol::{ErrorCode, PartitionId, Uuid};
@@ -101,8 +101,9 @@ impl Followed {
         self.assigned.id()
     }
 
-    fn awaits_followers(&self) -> bool {
-        self.assigned.partition.high_watermark() < self.previous_end
+    fn must_wait(&self) -> bool {
+        let partition = &self.assigned.partition;
+        partition.high_watermark() < self.previous_end || matches!(partition.try_permit(Writer::Copier), Ok(None))
     }
 }
 
@@ -252,8 +253,7 @@ impl Fetcher {
             self.mirrors.links.0.lock().values().map(|(link, _)| link.fetchers.load(Ordering::Relaxed)).sum();
         let memory = self.mirrors.config.machine().memory;
         let max_bytes = spread::response_bytes(config.replication.fetch_response_bytes, memory, fetchers);
-        let (waiting, mut ready): (Vec<_>, Vec<_>) =
-            partitions.values().partition(|followed| followed.awaits_followers());
+        let (waiting, mut ready): (Vec<_>, Vec<_>) = partitions.values().partition(|followed| followed.must_wait());
         ready.sort_by_key(|followed| followed.served_in);
         let order = ready.iter().map(|followed| followed.id()).collect();
         let share = max_bytes / i32::try_from(partitions.len().max(1)).unwrap_or(i32::MAX);
@@ -336,6 +336,10 @@ impl Fetcher {
         self.mirrors.owners.check_mirror(&image, &self.link.mirror, topic).map_err(MirrorError::unavailable)?;
         let Assigned { partition, leader_epoch, source_epoch, .. } = followed.assigned.clone();
         let Some(cursor) = &mut followed.cursor else { return Ok(()) };
+        // Without a permit the cursor stays, and a later fetch returns these records again.
+        let Some(permit) = partition.try_permit(Writer::Copier).map_err(MirrorError::unavailable)? else {
+            return Ok(());
+        };
         let fetched = Fetched {
             // A copy, so that a cached batch does not keep the records of other partitions in memory.
             records: data.records.unwrap_or_default().chunks().concat().into(),
@@ -357,14 +361,14 @@ impl Fetcher {
         let bytes = batches.iter().map(|batch| batch.size() as u64).sum();
         // The log start offset moves even if the disk is full, because that is what frees space.
         let (id, new_end) = ((partition.topic_id(), partition.index()), cursor.end());
-        self.follow_log_start(&followed.assigned, fetched.log_start)?;
+        self.follow_log_start(&permit, &followed.assigned, fetched.log_start)?;
         self.note_beginning(&followed.assigned, end..new_end, fetched.log_start);
         self.note_compaction(followed, &batches, end, fetched.log_start);
         if bytes > 0 {
             if !self.mirrors.has_space(&followed.assigned.topic.name, partition.index()) {
                 return Err(MirrorError::unavailable("the log directory is full"));
             }
-            let appended = partition.append_mirrored(batches, leader_epoch, end, self.mirrors.clock.wall_ms());
+            let appended = permit.append_mirrored(batches, leader_epoch, end, self.mirrors.clock.wall_ms());
             appended.map_err(MirrorError::unavailable)?;
             followed.previous_end = end;
             followed.served_in = sent.round;

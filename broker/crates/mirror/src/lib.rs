@@ -74,8 +74,8 @@ use goatq_controller::decide::mirrors::{ChangeMirror, MirrorChange};
 use goatq_controller::image::MetadataImage;
 use goatq_controller::record::MirrorRecord;
 use goatq_net::Transport;
-use goatq_partition::PartitionRegistry;
 use goatq_partition::directories::Directories;
+use goatq_partition::{PartitionRegistry, Writer};
 use goatq_protocol::{ErrorCode, PartitionId, Uuid};
 use goatq_runtime::clock::Clock;
 use goatq_runtime::threads::offload::Offload;
@@ -176,14 +176,15 @@ impl Mirrors {
                 continue;
             }
             let abort = || {
+                let Ok(Some(permit)) = partition.try_permit(Writer::Internal) else { return false };
                 let mut open = partition.log().open_transactions();
                 // A reversed mirror may not have copied the markers of this cluster's earlier producers.
                 let promoted_in = LazyCell::new(|| Origin::of(image, id.0).map(|origin| origin.fork(id.1).epoch));
                 let is_earlier = |offset| partition.epoch_at(offset).is_some_and(|epoch| Some(epoch) < *promoted_in);
                 open.retain(|it| ids.is_mirrored(it.producer_id) || is_earlier(it.current_txn_start_offset));
-                partition.abort_transactions(open, self.clock.wall_ms())
+                permit.abort_transactions(open, self.clock.wall_ms()).is_ok()
             };
-            if before.get(&id) == Some(&epoch) || abort().is_ok() {
+            if before.get(&id) == Some(&epoch) || abort() {
                 settled.insert(id, epoch);
             } else {
                 complete = false;

@@ -23,7 +23,7 @@ use goatq_controller::format::Gate;
 use goatq_controller::image::{ConfigResource, MetadataImage};
 use goatq_controller::record::MirrorRecord;
 use goatq_controller::topic_name;
-use goatq_partition::Partition;
+use goatq_partition::{Partition, Writer};
 use goatq_protocol::{ErrorCode, Uuid};
 use goatq_rpc::mirror::MirrorError;
 use goatq_rpc::restore::{Append, BeginRestore, Begun, TopicDescription};
@@ -282,6 +282,7 @@ impl Mirrors {
         let ids = restore_of(&image, topic.id).and(image.topics.mirrors().producer_ids());
         let ids = ids.ok_or_else(|| MirrorError::invalid("the topic is not being restored"))?;
         let partition = self.partitions.get_by_id(topic.id, append.partition).ok_or_else(not_leader)?;
+        let permit = partition.permit(Writer::Copier).await.map_err(MirrorError::unavailable)?;
         let leader_epoch = partition.leader_epoch();
         partition.check_leader(leader_epoch).map_err(|_| not_leader())?;
         let end = partition.log_end_offset();
@@ -296,14 +297,17 @@ impl Mirrors {
             if !self.has_space(&topic.name, append.partition) {
                 return Err(MirrorError::unavailable(format!("the log directory of broker {} is full", self.node_id)));
             }
-            let appended = partition.append_mirrored(batches, leader_epoch, end, self.clock.wall_ms());
+            let appended = permit.append_mirrored(batches, leader_epoch, end, self.clock.wall_ms());
             appended.map_err(MirrorError::unavailable)?;
         }
+        drop(permit);
         let committed = tokio::time::timeout(PEER_WAIT, partition.wait_committed(cursor.end() - 1, leader_epoch)).await;
         let committed = committed.map_err(|_| MirrorError::unavailable("too few replicas have the records"))?;
         committed.map_err(MirrorError::unavailable)?;
         let old_start = partition.log_start_offset();
-        partition.follow_log_start(leader_epoch, append.log_start).map_err(MirrorError::unavailable)?;
+        let permit = partition.permit(Writer::Internal).await.map_err(MirrorError::unavailable)?;
+        permit.follow_log_start(leader_epoch, append.log_start).map_err(MirrorError::unavailable)?;
+        drop(permit);
         let start_offset = append.log_start.min(partition.high_watermark());
         if partition.is_tiered() && start_offset > old_start {
             // The tiering task would move the start too, but only if it ran before the restore ends.

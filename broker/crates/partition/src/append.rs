@@ -80,8 +80,7 @@ impl Partition {
     ///
     /// # Errors
     /// See [`AppendError`]. Nothing is appended on error.
-    #[doc(hidden)]
-    pub fn append(
+    pub(crate) fn append(
         &self,
         records: Option<Records>,
         options: ClientAppend,
@@ -92,10 +91,6 @@ impl Partition {
         let ClientAppend { version, all_in_sync, admission: guard, pace: mode } = options;
         let config = self.config();
         let batch = single_batch(records, version)?;
-        self.check_not_stalled()?;
-        if self.refuses_when_behind() && !self.log().has_room(batch.size() as u64) {
-            return Err(goatq_storage::error::AppendError::Behind.into());
-        }
         if all_in_sync {
             self.check_in_sync()?;
         }
@@ -106,14 +101,14 @@ impl Partition {
         let header = *accepted.batch.header();
         let sequenced = header.has_producer_id().then(|| accepted.batch.clone());
         let end_before = Cell::new(0);
-        let permit = || {
+        let check = || {
             end_before.set(self.log_end_offset());
             // Check again under the lock: a transaction marker may have been written in the meantime.
             self.check_transaction(&header, guard)
         };
         let append = |batch, source| match self.queue_config() {
-            Some(queue) => self.append_to_queue(batch, &queue, source, now_ms, permit),
-            None => self.write_batch(batch, source, now_ms, permit),
+            Some(queue) => self.append_to_queue(batch, &queue, source, now_ms, check),
+            None => self.write_batch(batch, source, now_ms, check),
         };
         let mut appended = append(accepted.batch, BatchSource::Client)
             .map_err(|error| self.classify_sequence_error(&header, error))?;
@@ -138,7 +133,7 @@ impl Partition {
     /// The producer is new to this partition, and its client has no room.
     #[doc(hidden)]
     pub fn admit_producer(&self, header: &BatchHeader, holder: impl FnOnce() -> Holder) -> Result<(), Exhausted> {
-        let may_append = header.has_producer_id() && self.is_leader() && !self.is_stalled();
+        let may_append = header.has_producer_id() && self.is_leader();
         if !may_append || self.log().producer(header.producer_id).is_some() {
             return Ok(());
         }
@@ -165,25 +160,26 @@ impl Partition {
         &self,
         batch: Batch,
         now_ms: i64,
-        permit: impl FnOnce() -> Result<(), AppendError>,
+        check: impl FnOnce() -> Result<(), AppendError>,
     ) -> Result<Appended, AppendError> {
         let records = u64::try_from(batch.header().record_count).unwrap_or(0);
         let bytes = batch.size() as u64;
         self.counts.produce_requests.add(1);
-        let appended = self.write_batch(batch, BatchSource::Coordinator, now_ms, permit)?;
+        let appended = self.write_batch(batch, BatchSource::Coordinator, now_ms, check)?;
         self.counts.messages_in.add(records);
         self.counts.bytes_in.add(bytes);
         Ok(appended)
     }
 
-    /// Writes a validated batch to the log. `permit` runs under the leader lock, which excludes other appends.
+    /// Writes a validated batch to the log. `check` runs under the leader lock, which excludes other appends.
     pub(crate) fn write_batch(
         &self,
         batch: Batch,
         source: BatchSource,
         now_ms: i64,
-        permit: impl FnOnce() -> Result<(), AppendError>,
+        check: impl FnOnce() -> Result<(), AppendError>,
     ) -> Result<Appended, AppendError> {
+        // The disk may have stalled since the permit, and the released appends take none.
         self.check_not_stalled()?;
         let appends = self.appends.lock();
         let leader = self.leader.lock();
@@ -194,13 +190,10 @@ impl Partition {
         let epoch = state.epoch();
         let alone = state.is_alone();
         debug_assert_eq!(self.leader(), (self.context.node_id, epoch), "only the current leader appends to {self:?}");
-        if source.is_client() && self.is_handing_over(epoch) {
-            return Err(AppendError::HandsOver { leader_epoch: epoch });
-        }
         if source.is_client() && batch.header().has_producer_id() && self.awaits_producers() {
             return Err(AppendError::NotLeader);
         }
-        permit()?;
+        check()?;
         if source.is_client() {
             self.check_first_gap(batch.header(), epoch)?;
         }

@@ -12,8 +12,8 @@ use crate::fetch::FetchState;
 use crate::fetch::planner::Isolation;
 use crate::replication::follower::{FetchPosition, FetchRejection, Follower, ReplicaLog, Step};
 use crate::replication::leader::{Effects, IsrProposal, IsrResponse, Leader};
-use crate::validate::{AppendTime, QuickCheck, Reserve, ValidationMode};
-use crate::{AppendError, Appended, ClientAppend, Partition, PartitionReadError};
+use crate::validate::{AppendTime, ValidationMode};
+use crate::{AppendError, Appended, ClientAppend, LastAppend, Partition, PartitionReadError};
 
 #[doc(hidden)]
 impl FetchState {
@@ -28,6 +28,24 @@ impl FetchState {
     }
 }
 
+impl Partition {
+    /// Stops client appends until the epoch ends or [`Self::cancel_handover`] is called. Returns `None` and keeps
+    /// accepting appends if no replica can take over.
+    pub fn hand_over(&self) -> Option<LastAppend> {
+        let _order = self.released_appends.write();
+        let leader = self.leader.lock();
+        let leader_epoch = leader.as_ref().filter(|leader| leader.in_sync() > 1)?.epoch();
+        self.permits.lock().handover = Some(leader_epoch);
+        Some(LastAppend { offset: self.log_end_offset().saturating_sub(1), leader_epoch })
+    }
+
+    /// Resumes client appends because no other replica took over.
+    pub fn cancel_handover(&self) {
+        self.permits.lock().handover = None;
+        self.permits_changed.notify_waiters();
+    }
+}
+
 #[doc(hidden)]
 impl Partition {
     pub fn append_client(
@@ -36,33 +54,15 @@ impl Partition {
         options: ClientAppend,
         now_ms: i64,
     ) -> Result<Appended, AppendError> {
+        self.check_not_stalled()?;
+        let _order = self.released_appends.read();
+        if let Some(leader_epoch) = self.permits.lock().handover.filter(|epoch| self.leads_in(*epoch)) {
+            return Err(AppendError::HandsOver { leader_epoch });
+        }
         let header = records.as_ref().and_then(|records| BatchHeader::parse(records.chunks().first()?).ok());
         let may_be_retry = header.is_some_and(|header| self.is_sequence_used(&header));
         let pace = if may_be_retry { ValidationMode::Thorough } else { options.pace };
         self.append(records, ClientAppend { pace, ..options }, AppendTime::at(now_ms), None, |_| true)
-    }
-
-    #[deprecated(note = "use `append`")]
-    pub fn append_checked(
-        &self,
-        records: Option<Records>,
-        options: ClientAppend,
-        now_ms: i64,
-        quick_check: Option<QuickCheck<'_>>,
-    ) -> Result<Appended, AppendError> {
-        self.append(records, options, AppendTime::at(now_ms), quick_check, |_| true)
-    }
-
-    #[deprecated(note = "use `append`")]
-    pub fn append_metered(
-        &self,
-        records: Option<Records>,
-        options: ClientAppend,
-        time: AppendTime,
-        quick_check: Option<QuickCheck<'_>>,
-        reserve: Reserve,
-    ) -> Result<Appended, AppendError> {
-        self.append(records, options, time, quick_check, reserve)
     }
 
     #[deprecated(note = "`read_batches` returns batches together with their aborted transactions")]

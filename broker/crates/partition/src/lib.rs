@@ -9,7 +9,6 @@
 #![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "an internal crate")]
 
 mod append;
-mod back_pressure;
 mod compat;
 pub mod directories;
 mod disk;
@@ -20,13 +19,14 @@ mod leading;
 mod listener;
 mod mirrored;
 mod partition;
+mod permit;
 mod producer_memory;
 pub mod queue;
 mod read;
 pub mod registry;
 pub mod remote;
 mod repair;
-mod replica;
+pub mod replica;
 pub mod replication;
 mod retries;
 mod sequence_gaps;
@@ -38,9 +38,10 @@ pub mod validate;
 pub use append::{Appended, ClientAppend};
 pub use disk::{can_store, is_internal};
 pub use error::{AppendError, CommitError, InternalAppendError, LeaderError, PartitionReadError, ReplicaAppendError};
-pub use leading::handover::{Drain, LastAppend, drain};
+pub use leading::handover::{LastAppend, begin_handover};
 pub use leading::{FetchOrigin, PartitionProposal};
 pub use partition::{Assignment, Corruption, Partition, PartitionContext, PartitionName};
+pub use permit::{AppendPermit, StagingTurn, Writer};
 pub use producer_memory::ProducerMemory;
 pub use read::PartitionRead;
 pub use registry::{PartitionRegistry, TopicPartitions};

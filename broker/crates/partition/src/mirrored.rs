@@ -11,7 +11,7 @@ use goatq_storage::transaction::{ProducerEpoch, TxnEnd};
 
 use crate::fetch::planner::Isolation;
 use crate::replication::leader::Leader;
-use crate::{AppendError, InternalAppendError, Partition, PartitionReadError};
+use crate::{AppendError, AppendPermit, InternalAppendError, Partition, PartitionReadError};
 
 #[doc(hidden)]
 impl Partition {
@@ -67,6 +67,26 @@ impl Partition {
         self.is_mirrored() && leader.is_some_and(|leader| leader.epoch() == leader_epoch)
     }
 
+    /// Reads the header of the batch that ends at `end`, unless it has been deleted.
+    pub async fn batch_before(&self, end: i64) -> Result<Option<BatchHeader>, PartitionReadError> {
+        if end <= self.local_start_offset() {
+            return Ok(None);
+        }
+        match self.read_batches(self.leader_epoch(), end - 1, 1, Isolation::LogEnd).await {
+            Err(PartitionReadError::OutOfRange { start, .. }) if end <= start => Ok(None),
+            read => Ok(BatchHeader::parse(&read?.to_bytes()).ok()),
+        }
+    }
+
+    /// Returns the source's producers that have an open transaction.
+    pub fn mirrored_transactions(&self, ids: ProducerIdRanges) -> Vec<ProducerInfo> {
+        let mut producers = self.log().open_transactions();
+        producers.retain(|producer| ids.is_mirrored(producer.producer_id));
+        producers
+    }
+}
+
+impl AppendPermit {
     /// Appends batches at their own offsets, if this node leads in `leader_epoch` and the log ends at `expected_end`.
     pub fn append_mirrored(
         &self,
@@ -77,7 +97,7 @@ impl Partition {
     ) -> Result<(), AppendError> {
         let _appends = self.appends.lock();
         let leader = self.leader.lock();
-        if !self.mirrors_in(leader.as_ref(), leader_epoch) || self.is_handing_over(leader_epoch) {
+        if !self.mirrors_in(leader.as_ref(), leader_epoch) {
             return Err(AppendError::NotLeader);
         }
         let log = self.log();
@@ -107,31 +127,7 @@ impl Partition {
         Ok(())
     }
 
-    /// Reads the header of the batch that ends at `end`, unless it has been deleted.
-    pub async fn batch_before(&self, end: i64) -> Result<Option<BatchHeader>, PartitionReadError> {
-        if end <= self.local_start_offset() {
-            return Ok(None);
-        }
-        match self.read_batches(self.leader_epoch(), end - 1, 1, Isolation::LogEnd).await {
-            Err(PartitionReadError::OutOfRange { start, .. }) if end <= start => Ok(None),
-            read => Ok(BatchHeader::parse(&read?.to_bytes()).ok()),
-        }
-    }
-
-    /// Returns the source's producers that have an open transaction.
-    pub fn mirrored_transactions(&self, ids: ProducerIdRanges) -> Vec<ProducerInfo> {
-        let mut producers = self.log().open_transactions();
-        producers.retain(|producer| ids.is_mirrored(producer.producer_id));
-        producers
-    }
-
-    /// Aborts the transactions that the source left open in a promoted partition. No coordinator here knows them.
-    pub fn abort_mirrored_transactions(&self, ids: ProducerIdRanges, now_ms: i64) -> Result<(), InternalAppendError> {
-        self.abort_transactions(self.mirrored_transactions(ids), now_ms)
-    }
-
     /// Aborts open transactions that no coordinator will end.
-    #[doc(hidden)]
     pub fn abort_transactions(&self, transactions: Vec<ProducerInfo>, now_ms: i64) -> Result<(), InternalAppendError> {
         for open in transactions {
             let producer = ProducerEpoch { id: open.producer_id, epoch: open.producer_epoch };
@@ -141,7 +137,7 @@ impl Partition {
                 now_ms,
             )?;
             tracing::info!(
-                partition = ?self, producer_id = producer.id, first_offset = open.current_txn_start_offset,
+                partition = ?**self, producer_id = producer.id, first_offset = open.current_txn_start_offset,
                 "aborted a transaction that was open when its mirror was promoted"
             );
         }

@@ -29,14 +29,15 @@ use goatq_storage::config::Durability;
 use goatq_storage::error::LogError;
 use goatq_storage::log::Log;
 use parking_lot::{Mutex, RwLock};
-use tokio::sync::mpsc;
+use tokio::sync::{Notify, mpsc};
 
+use crate::permit::Permits;
 use crate::producer_memory::ProducerMemory;
 use crate::replication::follower::Follower;
 use crate::replication::leader::Leader;
 use crate::sequence_gaps::SequenceGaps;
 use crate::transactions::VerificationGuards;
-use crate::{LeaderError, PartitionProposal, disk, holds, listener, queue, repair, tiered};
+use crate::{LastAppend, LeaderError, PartitionProposal, disk, holds, listener, queue, repair, tiered};
 
 /// Sentinel for no leader or no leader epoch.
 pub(crate) const NONE: i32 = -1;
@@ -115,7 +116,10 @@ pub struct Partition {
     pub(crate) follower: Mutex<Option<Follower>>,
     /// Held while a leader changes its log. A switch can thus keep it unchanged without the leader lock.
     pub(crate) appends: Mutex<()>,
-    pub(crate) is_switching: AtomicBool,
+    pub(crate) permits: Mutex<Permits>,
+    pub(crate) permits_changed: Notify,
+    /// Orders the released [`Self::append_client`], which takes no permit, with [`Self::hand_over`].
+    pub(crate) released_appends: RwLock<()>,
     /// `None` unless this node is the leader.
     pub(crate) leader: Mutex<Option<Leader>>,
     pub(crate) is_leader: AtomicBool,
@@ -127,10 +131,8 @@ pub struct Partition {
     pub(crate) sequence_gaps: Mutex<SequenceGaps>,
     pub(crate) queue: queue::QueueState,
     pub(crate) schema_validation: RwLock<Option<SchemaValidation>>,
-    /// The leader epoch in which client appends are rejected because of a handover.
-    pub(crate) handing_over: AtomicI32,
-    /// The number of [`crate::Drain`]s that include this partition.
-    pub(crate) drains: AtomicI32,
+    /// The last record that a handover has seen committed.
+    pub(crate) drained: Mutex<Option<LastAppend>>,
     /// When this node last ended an epoch as the leader.
     pub(crate) deposed_at: Mutex<Duration>,
     /// Whether only a mirror may append.
@@ -187,7 +189,9 @@ impl Partition {
             counts,
             follower: Mutex::new(None),
             appends: Mutex::new(()),
-            is_switching: AtomicBool::new(false),
+            permits: Mutex::default(),
+            permits_changed: Notify::new(),
+            released_appends: RwLock::default(),
             leader: Mutex::new(None),
             memory: ProducerMemory::of(log.resources()).unwrap_or_default(),
             verification_guards: Mutex::default(),
@@ -197,8 +201,7 @@ impl Partition {
             is_leader: AtomicBool::new(false),
             leader_id: AtomicI32::new(NONE),
             leader_epoch: AtomicI32::new(NONE),
-            handing_over: AtomicI32::new(NONE),
-            drains: AtomicI32::new(0),
+            drained: Mutex::default(),
             deposed_at: Mutex::default(),
             mirrored: AtomicBool::new(false),
             tier: tiered::Tier::default(),

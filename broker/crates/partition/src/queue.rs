@@ -102,7 +102,7 @@ impl Partition {
         config: &TopicQueue,
         source: BatchSource,
         now_ms: i64,
-        permit: impl FnOnce() -> Result<(), AppendError>,
+        check: impl FnOnce() -> Result<(), AppendError>,
     ) -> Result<Appended, AppendError> {
         // A retry adds nothing, and a refusal would report its stored records as failed.
         let may_be_retry = || source == BatchSource::Client && self.is_sequence_used(batch.header());
@@ -110,7 +110,7 @@ impl Partition {
         let mut ids = Vec::new();
         check_headers(&batch, &self.config(), config, |delta, id| ids.push((delta, MessageId::new(id))))?;
         if ids.is_empty() {
-            return self.write_batch(batch, source, now_ms, permit);
+            return self.write_batch(batch, source, now_ms, check);
         }
         if !self.is_leader() {
             return Err(AppendError::NotLeader);
@@ -134,8 +134,8 @@ impl Partition {
                 (kept, removed) = (without(&batch, &duplicates, self.decode(&batch))?, duplicates);
                 continue;
             }
-            let permit = || if *epoch == self.leader_epoch() { permit() } else { Err(AppendError::NotLeader) };
-            let appended = self.write_batch(kept, source, now_ms, permit)?;
+            let check = || if *epoch == self.leader_epoch() { check() } else { Err(AppendError::NotLeader) };
+            let appended = self.write_batch(kept, source, now_ms, check)?;
             // The log answers the retry of an idempotent producer with earlier offsets, and appends nothing.
             if appended.base_offset >= end {
                 for (delta, id) in ids.iter().filter(|(delta, _)| removed.binary_search(delta).is_err()) {

@@ -1,20 +1,15 @@
 //! The *switch* to a copy of the log, which ends a move between log directories.
 //!
-//! A switch locks out appends for about ten syncs, which takes seconds on a saturated disk. It is therefore announced,
-//! so that writers and fetchers can wait for it without blocking their network thread. Only the locks keep the two
-//! logs equal: a caller that misses the announcement blocks on them.
+//! A switch locks out appends for about ten syncs, which takes seconds on a saturated disk. It therefore withholds
+//! [permits](crate::permit), for which writers wait without blocking their thread. The released appends take no permit,
+//! and block on the locks.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use goatq_storage::log::Log;
-use tokio::time::sleep;
 
 use crate::{Partition, listener};
-
-/// How often a waiter checks for the end of a switch. Appends in progress get as long before it begins.
-pub const SWITCH_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Keeps a switch announced until it is dropped.
 #[must_use = "appends go on when this is dropped"]
@@ -22,35 +17,19 @@ pub struct AnnouncedSwitch<'a>(&'a Partition);
 
 impl Drop for AnnouncedSwitch<'_> {
     fn drop(&mut self) {
-        self.0.is_switching.store(false, Ordering::Release);
+        self.0.permits.lock().is_switching = false;
+        self.0.permits_changed.notify_waiters();
     }
 }
 
 #[doc(hidden)]
 impl Partition {
-    /// Holds back writers and the fetcher. Keep the result until [`Self::replace_log`] returns.
+    /// Holds back new writers, and waits for the others. Keep the result until [`Self::replace_log`] returns.
     pub async fn announce_switch(&self) -> AnnouncedSwitch<'_> {
-        self.is_switching.store(true, Ordering::Release);
+        self.permits.lock().is_switching = true;
         let announced = AnnouncedSwitch(self);
-        sleep(SWITCH_CHECK_INTERVAL).await;
+        self.until_permits_return().await;
         announced
-    }
-
-    /// Returns whether an append would block until the log is replaced.
-    pub fn is_switching(&self) -> bool {
-        self.is_switching.load(Ordering::Acquire)
-    }
-
-    /// Returns whether a writer should wait for a switch. On a stalled disk, its append fails at once instead.
-    pub fn must_wait_for_switch(&self) -> bool {
-        self.is_switching() && !self.is_stalled()
-    }
-
-    /// Waits while [`Self::must_wait_for_switch`]. Cancel-safe.
-    pub async fn wait_for_switch(&self) {
-        while self.must_wait_for_switch() {
-            sleep(SWITCH_CHECK_INTERVAL).await;
-        }
     }
 
     /// Swaps in another log with the same records while appends and truncation are locked out. `retire` gets the old
@@ -67,8 +46,8 @@ impl Partition {
         }
         let old = self.log();
         let replaced = replace(&old).map(|log| {
-            let leader = self.leader.lock();
             log.succeed(&old);
+            let leader = self.leader.lock();
             *self.log.write() = log;
             drop(leader);
             retire(&old);

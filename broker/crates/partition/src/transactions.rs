@@ -156,7 +156,7 @@ impl Partition {
         let TxnEnd { producer, committed, coordinator_epoch, .. } = *end;
         let marker = EndTxnMarker { committed, coordinator_epoch }.to_batch(producer.id, producer.epoch, now_ms);
         let marker = marker.map_err(|error| InternalAppendError::Invalid(error.to_string()))?;
-        let permit = || {
+        let check = || {
             let is_late = end.has_bumped_epoch() && self.transaction_epoch(producer.id) == Some(producer.epoch);
             if is_late {
                 return Err(AppendError::NotInTransaction { producer, sequence: NO_SEQUENCE });
@@ -164,7 +164,7 @@ impl Partition {
             self.verification_guards.lock().end(end);
             Ok(())
         };
-        Ok(self.track_marker(end, || self.append_for_coordinator(marker, now_ms, permit))?)
+        Ok(self.track_marker(end, || self.append_for_coordinator(marker, now_ms, check))?)
     }
 }
 

@@ -20,7 +20,9 @@ use goatq_config::queue::{
 use goatq_controller::image::{ConfigResource, MetadataImage};
 use goatq_partition::fetch::planner::Isolation;
 use goatq_partition::validate::{AppendTime, ValidationMode};
-use goatq_partition::{AppendError, ClientAppend, CommitError, Partition, PartitionReadError, PartitionRegistry};
+use goatq_partition::{
+    AppendError, ClientAppend, CommitError, Partition, PartitionReadError, PartitionRegistry, Writer,
+};
 use goatq_protocol::Uuid;
 use goatq_rpc::queue_messages::JobExit;
 use goatq_rpc::write_dead_letters::{VERSION as WRITE_DEAD_LETTERS, WriteDeadLettersRequest};
@@ -277,11 +279,11 @@ impl DeadLetters {
             admission: None,
             pace: ValidationMode::Thorough,
         };
-        target.wait_for_switch().await;
-        let (partition, now_ms) = (target.clone(), parts.clock.wall_ms());
+        let permit = target.permit(Writer::Copier).await?;
+        let now_ms = parts.clock.wall_ms();
         let appended = parts
             .offload
-            .run(move || partition.append(Some(request.batch.into()), options, AppendTime::at(now_ms), None, |_| true))
+            .run(move || permit.append(Some(request.batch.into()), options, AppendTime::at(now_ms), None, |_| true))
             .await?;
         let committed = target.wait_committed(appended.last_offset, appended.leader_epoch);
         Ok(tokio::time::timeout(COMMIT_TIMEOUT, committed).await.map_err(|_| DeadLetterError::Timeout)??)

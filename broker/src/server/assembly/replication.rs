@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use goatq_cluster::dialer::NodeDialer;
 use goatq_cluster::inter_broker::InterBrokerClient;
-use goatq_cluster::lifecycle::{Registration, refresh_metadata};
+use goatq_cluster::lifecycle::{Registration, refresh_metadata, serve_handovers};
 use goatq_cluster::lost::LostBrokers;
 use goatq_cluster::metadata::applied::AppliedMetadata;
 use goatq_cluster::peers::{PeerConfig, Peers, TcpPeers};
@@ -59,6 +59,7 @@ pub(super) fn start(
     (proposed, corruptions): (UnboundedReceiver<PartitionProposal>, UnboundedReceiver<Corruption>),
 ) -> Arc<SegmentRepairer> {
     let cancel = &starting.cancel;
+    serve_handovers(&node.controller, &node.partitions);
     let in_sync = IsrUpdater {
         node_id: node.id,
         controller: node.controller.clone(),

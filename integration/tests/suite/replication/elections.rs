@@ -1,14 +1,18 @@
-//! Preferred leader elections under load.
+//! Planned changes of leader.
+
+use std::time::{Duration, Instant};
 
 use goatq_integration::client;
 use goatq_integration::cluster::{create_topic, metadata, send_request, wait_until};
 use goatq_integration::ledger::Ledger;
 use goatq_integration::node::Node;
 use goatq_integration::workload::{Writer, read_all};
+use goatq_protocol::ErrorCode;
 use goatq_protocol::message::alter_partition_reassignments::{ReassignablePartition, ReassignableTopic};
 use goatq_protocol::message::{AlterPartitionReassignmentsRequest, ElectLeadersRequest};
 
-use crate::replication::support::cluster;
+use crate::replication::min_insync::produce_until;
+use crate::replication::support::{self, await_isr_size, cluster, leader};
 
 const TOPIC: &str = "elected";
 const PARTITIONS: i32 = 9;
@@ -52,4 +56,31 @@ fn leader_changes_cause_no_duplicates() {
     let records = read_all(&config, TOPIC, PARTITIONS).unwrap();
     ledger.read_all(records.iter().copied()).unwrap();
     assert_eq!(records.len(), acknowledged.len());
+}
+
+#[test]
+fn an_election_and_a_reassignment_wait_a_limited_time_for_the_leader_to_drain() {
+    // Below the minimum ISR nothing is committed, so no drain can end.
+    let mut cluster = cluster(&["min.insync.replicas=3"]);
+    cluster.node(3).terminate().unwrap();
+    await_isr_size(&cluster.nodes, 2);
+    let first = leader(cluster.node(1), 0);
+    let second = 3 - first;
+    for (old, replicas) in [(first, vec![second, first, 3]), (second, vec![first])] {
+        let node = &*cluster.node(old);
+        produce_until(node, 1, ErrorCode::None);
+        let partitions = vec![ReassignablePartition { partition_index: 0, replicas: Some(replicas.clone()) }];
+        let topics = vec![ReassignableTopic { name: support::TOPIC.into(), partitions }];
+        let reassign = AlterPartitionReassignmentsRequest { timeout_ms: 15_000, topics, ..Default::default() };
+        let elect = ElectLeadersRequest { election_type: 0, topic_partitions: None, timeout_ms: 15_000 };
+        let started = Instant::now();
+        wait_until("the new leader", || {
+            send_request(node, &reassign, 0)?;
+            send_request(node, &elect, 2)?;
+            Ok((leader(node, 0) == replicas[0]).then_some(()))
+        })
+        .unwrap();
+        assert!(started.elapsed() >= Duration::from_secs(1), "broker {old} did not drain");
+    }
+    assert!(cluster.nodes.iter().any(|node| node.log().contains("has not drained them in time")));
 }

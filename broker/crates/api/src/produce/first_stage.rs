@@ -10,7 +10,7 @@ use goatq_protocol::message::produce::{PartitionProduceData, TopicProduceData, T
 use goatq_protocol::wire::Records;
 
 use super::acks::PendingAck;
-use super::append::{batch_header, needs_offload};
+use super::append::{RequestAppends, append_time, batch_header, needs_offload};
 use super::pipeline::{NotAppended, Refusals, SequencedBatch, TopicKey};
 use super::response::{Failure, ResponseIndex, failed, success};
 use super::{Acks, OffloadedAppend, UnverifiedAppend, offload, schemas};
@@ -19,8 +19,6 @@ use crate::common::partition_error::{MIRRORED, is_internal, not_hosted_code};
 
 /// First version that identifies topics by id.
 const TOPIC_ID_VERSION: i16 = 13;
-/// The bytes of a request beside its batches that the tail cache need not count.
-const UNCOUNTED_BYTES: usize = 1024;
 /// The error message of a batch that would overtake a refused one.
 const FOLLOWS_REFUSED: &str = "the producer's previous batch for this partition was refused; retry both in order";
 
@@ -34,14 +32,12 @@ enum FirstStage {
 /// State of the first stage, which appends the records.
 pub(super) struct AppendStage<'a> {
     cx: &'a RequestContext,
-    acks: Acks,
+    pub(super) appends: RequestAppends,
     time: AppendTime,
     /// Partitions in the request.
     partitions: usize,
     /// The [`offload::cost`] of the batches validated so far.
     pub(super) cost: usize,
-    /// The bytes of the request that are not in an appended batch.
-    unused_bytes: usize,
     refusals: Option<Refusals>,
     pub(super) not_appended: Vec<NotAppended>,
     pub(super) pending: Vec<PendingAck>,
@@ -52,14 +48,13 @@ pub(super) struct AppendStage<'a> {
 }
 
 impl<'a> AppendStage<'a> {
-    pub(super) fn new(cx: &'a RequestContext, acks: Acks, time: AppendTime, partitions: usize) -> Self {
+    pub(super) fn new(cx: &'a RequestContext, acks: Acks, partitions: usize) -> Self {
         Self {
             cx,
-            acks,
-            time,
+            appends: RequestAppends::new(cx, acks),
+            time: append_time(cx),
             partitions,
             cost: 0,
-            unused_bytes: usize::try_from(cx.size).unwrap_or(0),
             refusals: Refusals::of(&cx.connection),
             not_appended: Vec::new(),
             pending: Vec::new(),
@@ -93,7 +88,7 @@ impl<'a> AppendStage<'a> {
             let appended = appended.and_then(|()| self.partition(name, found.as_deref(), response_index, data, batch));
             let response = match appended {
                 Ok(FirstStage::Appended(partition, appended)) => {
-                    self.unused_bytes = self.unused_bytes.saturating_sub(bytes);
+                    self.appends.on_appended(&partition, bytes);
                     let response = success(index, &appended);
                     self.pending.push(PendingAck::new(response_index, partition, &appended));
                     response
@@ -106,15 +101,6 @@ impl<'a> AppendStage<'a> {
             responses.push(response);
         }
         TopicProduceResponse { topic_id: topic.topic_id, name: topic.name, partition_responses: responses }
-    }
-
-    /// A cached batch keeps its whole request in memory, so the tail cache must count the rest too.
-    pub(super) fn charge_unused_bytes(&self) {
-        if let Some(first) = self.pending.first()
-            && self.unused_bytes > UNCOUNTED_BYTES
-        {
-            first.partition.log().resources().charge_shared_buffer(self.unused_bytes);
-        }
     }
 
     fn partition(
@@ -138,12 +124,13 @@ impl<'a> AppendStage<'a> {
         if let Some(error) = batch.and_then(|batch| self.refusals.as_ref()?.take(batch)) {
             return Err(Failure { message: Some(FOLLOWS_REFUSED.into()), ..error.into() });
         }
+        let permit = partition.try_permit(self.appends.acks.writer(data.records.as_ref()))?;
         admit_producer(self.cx, partition, data.records.as_ref())?;
         let cost = offload::cost(partition, data.records.as_ref());
-        let must_wait = partition.is_switching() || (cost > 0 && self.cost >= offload::FIRST_STAGE_COST);
+        let must_wait = cost > 0 && self.cost >= offload::FIRST_STAGE_COST;
         schemas::admit_producer(self.cx, partition)?;
-        let options = self.acks.append_options(self.cx);
-        let inline = || schemas::append_inline(self.cx, partition, data.records.clone(), options, self.time);
+        let options = self.appends.acks.append_options(self.cx);
+        let inline = || schemas::append_inline(self.cx, &permit?, data.records.clone(), options, self.time);
         let Some(appended) = (!must_wait).then(inline).flatten() else {
             self.offloaded.push(OffloadedAppend {
                 response_index,
@@ -172,7 +159,6 @@ impl<'a> AppendStage<'a> {
                     records: data.records,
                     producer,
                     sequence,
-                    time: self.time,
                 });
                 Ok(FirstStage::Deferred(error.into()))
             }
@@ -181,7 +167,7 @@ impl<'a> AppendStage<'a> {
     }
 }
 
-pub(super) fn find_topic(cx: &RequestContext, topic: &TopicProduceData) -> Option<Arc<TopicPartitions>> {
+fn find_topic(cx: &RequestContext, topic: &TopicProduceData) -> Option<Arc<TopicPartitions>> {
     match cx.api_version {
         TOPIC_ID_VERSION.. => cx.node.partitions.topic_by_id(topic.topic_id),
         _ => cx.node.partitions.topic(&topic.name),

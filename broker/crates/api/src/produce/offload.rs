@@ -11,7 +11,7 @@ use goatq_config::topic::TopicCompression;
 use goatq_node::working_memory::{WorkingMemory, reserve};
 use goatq_partition::validate::memory::codec_bytes;
 use goatq_partition::validate::{AppendTime, ValidationMode, single_batch};
-use goatq_partition::{AppendError, Appended, ClientAppend, Partition};
+use goatq_partition::{AppendError, AppendPermit, Appended, ClientAppend, Partition};
 use goatq_protocol::record::Compression;
 use goatq_protocol::wire::Records;
 use goatq_runtime::resources::Resource;
@@ -19,7 +19,7 @@ use tokio::sync::oneshot;
 use tokio::task::JoinError;
 
 use super::super::RequestContext;
-use super::append::{append, batch_header, count_failure, needs_offload};
+use super::append::{RequestAppends, append, append_time, batch_header, count_failure, needs_offload};
 
 /// The [`cost`] after which a request's remaining compressed batches wait. Covers the Java client's default request
 /// size.
@@ -40,34 +40,39 @@ pub(super) async fn charge(cost: usize) {
     }
 }
 
-/// Appends a batch after the first stage: on this thread if its mode and the batch allow, else on a blocking one.
+/// Waits for a permit, and appends a batch: on this thread if its mode and the batch allow, else on a blocking one.
 pub(super) async fn append_later(
     cx: &RequestContext,
+    appends: &mut RequestAppends,
     partition: &Arc<Partition>,
     records: Option<Records>,
     options: ClientAppend,
-    time: AppendTime,
 ) -> Result<Appended, AppendError> {
-    if options.pace == ValidationMode::InPassing {
+    let may_be_inline = options.pace == ValidationMode::InPassing;
+    if may_be_inline {
         charge(cost(partition, records.as_ref())).await;
-        partition.wait_for_switch().await;
-        match append(partition, records.clone(), options, time, None) {
-            Err(error) if needs_offload(&error) => {}
-            appended => return appended,
-        }
     }
-    append_offloaded(cx, partition, records, options, time).await
+    let on_full = || cx.node.metrics.network.back_pressure.staging.add(1);
+    let writer = appends.acks.writer(records.as_ref());
+    // Boxed, so that the future of a request that never waits stays small.
+    let permit = Box::pin(partition.permit_in_turn(writer, &mut appends.turn, on_full)).await?;
+    let time = append_time(cx);
+    let bytes = records.as_ref().map_or(0, Records::len);
+    let appended = match may_be_inline.then(|| append(&permit, records.clone(), options, time, None)) {
+        Some(appended) if !appended.as_ref().is_err_and(needs_offload) => appended,
+        _ => append_offloaded(cx, permit, records, options, time).await,
+    };
+    appended.inspect(|_| appends.on_appended(partition, bytes))
 }
 
 /// Appends a batch on a blocking thread.
 async fn append_offloaded(
     cx: &RequestContext,
-    partition: &Arc<Partition>,
+    permit: AppendPermit,
     records: Option<Records>,
     options: ClientAppend,
     time: AppendTime,
 ) -> Result<Appended, AppendError> {
-    let partition = Arc::clone(partition);
     let options = ClientAppend { pace: ValidationMode::Thorough, ..options };
     let offload = cx.node.offload;
     let pool = cx.node.metrics.resources.pool(Resource::Validation).clone();
@@ -75,14 +80,13 @@ async fn append_offloaded(
     // Run in a separate task, because the connection may close while others wait for the message ids.
     let (mut cancel, _cancel_on_drop) = oneshot::channel::<()>();
     let work = tokio::spawn(async move {
-        if let Err(error) = partition.load_message_ids(offload, time.now_ms).await {
+        if let Err(error) = permit.load_message_ids(offload, time.now_ms).await {
             return Some(Err(AppendError::Log(std::io::Error::other(error).into())));
         }
-        partition.wait_for_switch().await;
         tokio::select! {
             biased;
             () = cancel.closed() => None,
-            appended = append_metered(memory, partition, records, options, time) => Some(appended),
+            appended = append_metered(memory, Arc::new(permit), records, options, time) => Some(appended),
         }
     });
     match work.await.map_err(JoinError::try_into_panic) {
@@ -98,19 +102,19 @@ async fn append_offloaded(
 /// Waits for the memory to decompress a batch and, if need be, to rewrite it. Then appends it.
 async fn append_metered(
     memory: WorkingMemory,
-    partition: Arc<Partition>,
+    permit: Arc<AppendPermit>,
     records: Option<Records>,
     options: ClientAppend,
     time: AppendTime,
 ) -> Result<Appended, AppendError> {
     let size = records.as_ref().map_or(0, Records::len);
     let bytes = single_batch(records.clone(), options.version).map_or(0, |batch| codec_bytes(&batch));
-    let target = partition.clone();
+    let target = permit.clone();
     let work = move || {
         // The result is discarded after a failed reservation.
         reserve(bytes).map_err(|_| AppendError::NotLeader)?;
         target.append(records.clone(), options, time, None, |more| reserve(more).is_ok())
     };
     let appended = memory.run(bytes, work).await.unwrap_or_else(|error| Err(AppendError::Refused(error.into())));
-    appended.inspect_err(|error| count_failure(partition.counts(), error, size))
+    appended.inspect_err(|error| count_failure(permit.counts(), error, size))
 }

@@ -3,7 +3,7 @@
 use goatq_config::schemas::TOPIC;
 use goatq_node::schemas::ValidationError;
 use goatq_partition::validate::{AppendTime, QuickCheck, single_batch};
-use goatq_partition::{AppendError, Appended, ClientAppend, Partition};
+use goatq_partition::{AppendError, AppendPermit, Appended, ClientAppend, Partition};
 use goatq_protocol::ErrorCode;
 use goatq_protocol::wire::Records;
 
@@ -31,18 +31,18 @@ pub(super) fn admit_producer(cx: &RequestContext, partition: &Partition) -> Resu
 /// The first stage. Returns `None` if the records must pass [`validate`] first.
 pub(super) fn append_inline(
     cx: &RequestContext,
-    partition: &Partition,
+    permit: &AppendPermit,
     records: Option<Records>,
     options: ClientAppend,
     time: AppendTime,
 ) -> Option<Result<Appended, AppendError>> {
-    let Some(validation) = partition.schema_validation() else {
-        return Some(append(partition, records, options, time, None));
+    let Some(validation) = permit.schema_validation() else {
+        return Some(append(permit, records, options, time, None));
     };
-    let checked = |check: QuickCheck<'_>| append(partition, records, options, time, Some(check));
+    let checked = |check: QuickCheck<'_>| append(permit, records, options, time, Some(check));
     // The partition returns this error before it reads the records, and the second stage would append them unchecked.
     let is_decided = |result: &Result<_, _>| !matches!(result, Err(AppendError::NotInTransaction { .. }));
-    cx.node.schemas.with_quick_check(partition.topic(), validation, checked).filter(is_decided)
+    cx.node.schemas.with_quick_check(permit.topic(), validation, checked).filter(is_decided)
 }
 
 /// The second stage, which may wait for the registry and decodes payloads on another thread.

@@ -12,10 +12,10 @@ use goatq_protocol::record::BatchHeader;
 use goatq_storage::transaction::VerificationGuard;
 
 use super::super::RequestContext;
-use super::append::batch_header;
+use super::append::{RequestAppends, batch_header};
 use super::offload::append_later;
 use super::response::Failure;
-use super::{Acks, PendingAck, UnverifiedAppend, record_append_result};
+use super::{PendingAck, UnverifiedAppend, record_append_result};
 use crate::common::txn_error::code;
 use crate::common::txn_verification::add_or_verify_partitions;
 
@@ -42,7 +42,7 @@ pub(super) fn check(cx: &RequestContext, request: &ProduceRequest) -> Result<(),
 pub(super) async fn verify_and_append(
     cx: &RequestContext,
     id: &ByteString,
-    acks: Acks,
+    appends: &mut RequestAppends,
     unverified: Vec<UnverifiedAppend>,
     responses: &mut [TopicProduceResponse],
 ) -> Vec<PendingAck> {
@@ -55,6 +55,7 @@ pub(super) async fn verify_and_append(
     // Taken before the coordinator request, so that a marker that overtakes its response revokes them.
     let guards: Vec<VerificationGuard> =
         unverified.iter().map(|entry| entry.partition.admit(producer, first_sequence(entry.sequence))).collect();
+    appends.turn.release();
     let outcomes =
         add_or_verify_partitions(cx, AddRequest { id: id.clone(), producer, partitions, bumps_epoch: bumps }).await;
     let mut pending = Vec::new();
@@ -63,12 +64,12 @@ pub(super) async fn verify_and_append(
             Ok(outcomes) => outcomes.get(index).copied().flatten(),
             Err(error) => Some(*error),
         };
-        let UnverifiedAppend { response_index, partition, records, time, .. } = entry;
+        let UnverifiedAppend { response_index, partition, records, .. } = entry;
         let appended = match rejection {
             Some(error) => Err(to_failure(error, cx.api_version)),
             None => {
-                let options = ClientAppend { admission: Some(guard), ..acks.append_options(cx) };
-                let appended = append_later(cx, &partition, records, options, time).await;
+                let options = ClientAppend { admission: Some(guard), ..appends.acks.append_options(cx) };
+                let appended = append_later(cx, appends, &partition, records, options).await;
                 appended.map_err(|error| match error {
                     // A new leader epoch or a repeated marker revoked the guard. The transaction may well be
                     // open, so the producer retries; its later batches must not overtake this one meanwhile.

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use goatq_controller::Controller;
 use goatq_controller::decide::alter_partition::{AlterPartition, AlterPartitionError, AlteredPartition, NewIsr};
+use goatq_controller::election::Change;
 use goatq_controller::image::MetadataImage;
 use goatq_controller::planted::Planted;
 use goatq_partition::replication::leader::{BrokerStatus, IsrResponse, UNKNOWN_EPOCH};
@@ -100,8 +101,8 @@ impl IsrUpdater {
         let log_limiter = SharedLogLimiter::default();
         while proposed.recv_many(&mut batch, MAX_PROPOSALS).await > 0 {
             keep_newest(&mut batch);
-            let drain = goatq_partition::drain(self.reassigned_away(&batch)).await;
-            let (responses, ()) = tokio::join!(self.send(&batch, &log_limiter), drain.finish());
+            goatq_partition::begin_handover(self.reassigned_away(&batch)).await;
+            let responses = self.send(&batch, &log_limiter).await;
             let is_refused = responses.iter().all(|response| *response == IsrResponse::Ineligible);
             if responses.contains(&IsrResponse::Unanswered) {
                 sleep(RETRY_BACKOFF).await;
@@ -123,12 +124,15 @@ impl IsrUpdater {
         let image = self.applied.image();
         let leaving = batch.iter().filter(|entry| entry.proposal.attempt == 1).filter_map(|entry| {
             let assigned = image.topics.by_id(&entry.topic_id)?.partition(entry.index)?;
-            let is_proposed = |id: &i32| entry.proposal.isr.iter().any(|(member, _)| member == id);
-            let is_complete = assigned.adding_replicas.iter().chain(&assigned.isr).all(is_proposed);
-            if !is_complete || !assigned.removing_replicas.contains(&self.node_id) {
+            let isr: Vec<_> = entry.proposal.isr.iter().map(|(id, _)| *id).collect();
+            // A proposal that drops a replica must not wait for that replica's acknowledgements.
+            if !assigned.is_reassigning() || !assigned.isr.iter().all(|id| isr.contains(id)) {
                 return None;
             }
-            self.partitions.get_by_id(entry.topic_id, entry.index)
+            let partition = self.partitions.get_by_id(entry.topic_id, entry.index)?;
+            let may_lead = |id| image.brokers.may_lead(id);
+            let change = Change::of(assigned, partition.config().min_insync_replicas).in_sync(isr, may_lead);
+            (change.completed(may_lead).leader() != self.node_id).then_some(partition)
         });
         leaving.collect()
     }

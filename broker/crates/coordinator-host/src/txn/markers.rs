@@ -6,7 +6,7 @@ use std::time::Duration;
 use goatq_config::internal_topic::InternalTopic;
 use goatq_coordinator::runtime::log::WriteError;
 use goatq_coordinator::runtime::shard::CallError;
-use goatq_partition::{CommitError, PartitionRegistry};
+use goatq_partition::{CommitError, PartitionRegistry, Writer};
 use goatq_storage::transaction::TxnEnd;
 
 use crate::group::GroupCoordinator;
@@ -64,15 +64,16 @@ impl Markers {
     /// See [`MarkerError`]. All errors except fencing are retriable.
     pub async fn write(&self, topic: &str, index: i32, end: &TxnEnd, time_ms: i64) -> Result<(), MarkerError> {
         let partition = self.partitions.any_by_name(topic, index).ok_or(MarkerError::NotLeader)?;
-        if partition.is_switching() {
-            // The sender retries. A marker that waited could be overtaken by its retry, and end a later transaction.
-            return Err(MarkerError::TimedOut);
-        }
+        let permit = partition.try_permit(Writer::Internal).map_err(|_| MarkerError::Storage)?;
+        // The sender retries. A marker that waited could be overtaken by its retry, and end a later transaction.
+        let permit = permit.ok_or(MarkerError::TimedOut)?;
         // The marker would hold its sender's connection until the timeout, and each retry would append another.
-        if !partition.is_stalled() && !partition.is_mirrored() && partition.has_too_few_in_sync() {
+        if !partition.is_mirrored() && partition.has_too_few_in_sync() {
             return Err(MarkerError::NotEnoughReplicas);
         }
         if topic == InternalTopic::ConsumerOffsets.name() {
+            // The coordinator takes its own.
+            drop(permit);
             return self.groups.end_transaction(index, end, time_ms).await.map_err(|error| match error {
                 CallError::NotCoordinator | CallError::Loading | CallError::Overloaded => MarkerError::NotLeader,
                 CallError::Write(error) => error.into(),
@@ -82,7 +83,8 @@ impl Markers {
             // The topic follows a reversed mirror, whose source has ended the transaction.
             return Ok(());
         }
-        let appended = partition.end_transaction(end, time_ms).map_err(write_error)?;
+        let appended = permit.end_transaction(end, time_ms).map_err(write_error)?;
+        drop(permit);
         let committed = partition.wait_committed(appended.last_offset, appended.leader_epoch);
         match tokio::time::timeout(self.timeout, committed).await {
             Ok(Ok(())) => Ok(()),

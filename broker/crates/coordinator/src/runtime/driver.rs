@@ -88,9 +88,11 @@ impl<M: StateMachine> Driver<M> {
         let (name, partition, epoch) = (self.name, self.shard.partition, self.shard.epoch);
         let (records, corrupt) = (loaded.records, loaded.corrupt);
         tracing::debug!(name, partition, epoch, records, corrupt, took_ms, "loaded coordinator partition");
+        let permit = self.log.permit().await;
         loading.done(&loaded);
         let core = ShardCore::new(machine, self.log.clone(), self.limits, loaded.end);
         self.shard.activate(core, now(&*self.clock))?;
+        drop(permit);
         tokio::select! {
             biased;
             ended = self.run_ticks() => ended,
@@ -116,6 +118,10 @@ impl<M: StateMachine> Driver<M> {
     }
 
     async fn wait(&self, wakeup: Wakeup) -> Result<(), WriteError> {
+        if wakeup.permit {
+            self.log.permit().await;
+            return Ok(());
+        }
         let sleep = async {
             match wakeup.deadline {
                 Some(at) => tokio::time::sleep(at.saturating_sub(self.clock.monotonic())).await,

@@ -48,11 +48,12 @@ pub trait CoordinatorLog: Send + Sync + 'static {
     /// See [`WriteError`]. Nothing is appended on error.
     fn end_transaction(&self, end: &TxnEnd, now_ms: i64) -> Result<i64, WriteError>;
 
-    /// Returns whether an append would block, as at the end of a move between log directories.
-    #[doc(hidden)]
-    fn is_paused(&self) -> bool {
-        false
-    }
+    /// Returns the permit to hold while appending, or `None` while the log is paused, as at the end of a move between
+    /// log directories.
+    fn try_permit(&self) -> Option<Box<dyn Send>>;
+
+    /// Waits for that permit.
+    fn permit(&self) -> BoxFuture<'_, Box<dyn Send>>;
 
     /// Returns the log start offset.
     fn start_offset(&self) -> i64;

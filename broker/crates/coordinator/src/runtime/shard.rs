@@ -20,8 +20,6 @@ use super::timer::TimerQueue;
 
 /// Timers per tick, which bounds how long the shard lock is held when many sessions expire together.
 const TIMERS_PER_TICK: usize = 256;
-/// How often a shard checks whether its paused log takes appends again.
-const PAUSE_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The reason a call got no response from the state machine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -98,6 +96,8 @@ pub(super) struct Wakeup {
     pub(super) deadline: Option<Duration>,
     /// The next high watermark that a pending write is waiting for.
     pub(super) commit: Option<i64>,
+    /// Whether the shard waits only for the permit to append.
+    pub(super) permit: bool,
 }
 
 impl Wakeup {
@@ -108,7 +108,7 @@ impl Wakeup {
             (Some(_), None) => true,
             (None, _) => false,
         };
-        earlier || (self.commit.is_some() && before.commit.is_none())
+        earlier || (self.permit && !before.permit) || (self.commit.is_some() && before.commit.is_none())
     }
 }
 
@@ -126,8 +126,8 @@ pub(super) struct ShardCore<M: StateMachine> {
     next_call: u64,
     /// The requests that wait, in order, until the log is no longer paused. `max_calls` bounds them.
     deferred: VecDeque<(CallId, M::Request)>,
-    /// When to check a paused log again. The machine gets no event while this is set.
-    paused_until: Option<Duration>,
+    /// Whether the log has withheld a permit. The machine then gets no event until a tick has one.
+    is_paused: bool,
     in_flight: VecDeque<InFlight<M>>,
     jobs: VecDeque<Job<M::Request>>,
     log_limiter: SharedLogLimiter,
@@ -146,7 +146,7 @@ impl<M: StateMachine> ShardCore<M> {
             calls: BTreeMap::new(),
             next_call: 0,
             deferred: VecDeque::new(),
-            paused_until: None,
+            is_paused: false,
             in_flight: VecDeque::new(),
             jobs: VecDeque::new(),
             log_limiter: SharedLogLimiter::default(),
@@ -187,17 +187,17 @@ impl<M: StateMachine> ShardCore<M> {
     fn dispatch(&mut self, request: M::Request, now: Now) -> Result<(), LeadershipLost> {
         let call = CallId(self.next_call);
         self.next_call = self.next_call.wrapping_add(1);
-        if self.is_paused() {
-            self.paused_until.get_or_insert(now.monotonic + PAUSE_CHECK_INTERVAL);
+        let Some(_permit) = self.try_permit() else {
+            self.is_paused = true;
             self.deferred.push_back((call, request));
             return Ok(());
-        }
+        };
         debug_assert!(self.deferred.is_empty(), "no request overtakes a deferred one");
         self.run_request(call, request, now)
     }
 
-    fn is_paused(&self) -> bool {
-        self.paused_until.is_some() || self.log.is_paused()
+    fn try_permit(&self) -> Option<Box<dyn Send>> {
+        if self.is_paused { None } else { self.log.try_permit() }
     }
 
     fn run_request(&mut self, call: CallId, request: M::Request, now: Now) -> Result<(), LeadershipLost> {
@@ -209,10 +209,8 @@ impl<M: StateMachine> ShardCore<M> {
     /// Appends and replays a transaction marker. Returns the offset the high watermark must reach for it to be
     /// committed.
     pub(super) fn end_transaction(&mut self, end: &TxnEnd, time_ms: i64) -> Result<i64, WriteError> {
-        if self.is_paused() {
-            // The marker's sender retries.
-            return Err(WriteError::TimedOut);
-        }
+        // The marker's sender retries.
+        let _permit = self.try_permit().ok_or(WriteError::TimedOut)?;
         let offset = self.log.end_transaction(end, time_ms)?;
         debug_assert!(offset >= self.appended, "a marker follows the records that the shard has replayed");
         self.machine.on_committed(self.log.high_watermark());
@@ -223,11 +221,11 @@ impl<M: StateMachine> ShardCore<M> {
 
     /// Processes commits, deferred requests, due timers and write timeouts.
     pub(super) fn tick(&mut self, now: Now) -> Result<(), LeadershipLost> {
-        if self.log.is_paused() {
-            self.paused_until = Some(now.monotonic + PAUSE_CHECK_INTERVAL);
+        let permit = self.log.try_permit();
+        self.is_paused = permit.is_none();
+        if self.is_paused {
             return Ok(());
         }
-        self.paused_until = None;
         self.run(Effects::default(), now)?;
         // Before the timers, so that a heartbeat that has waited keeps its session.
         for (call, request) in std::mem::take(&mut self.deferred) {
@@ -254,12 +252,12 @@ impl<M: StateMachine> ShardCore<M> {
 
     /// Returns what to wait for before the next [`Self::tick`].
     pub(super) fn next_wakeup(&self) -> Wakeup {
-        if self.paused_until.is_some() {
-            return Wakeup { deadline: self.paused_until, commit: None };
+        if self.is_paused {
+            return Wakeup { permit: true, ..Wakeup::default() };
         }
         let write = self.in_flight.front();
         let deadline = self.timers.next().into_iter().chain(write.map(|waiting| waiting.deadline)).min();
-        Wakeup { deadline, commit: write.map(|waiting| waiting.end) }
+        Wakeup { deadline, commit: write.map(|waiting| waiting.end), permit: false }
     }
 
     /// Returns the state machine.

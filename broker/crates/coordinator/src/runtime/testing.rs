@@ -61,6 +61,7 @@ impl MemoryLog {
     /// Pauses (`true`) or resumes (`false`) appends.
     pub(crate) fn pause(&self, paused: bool) {
         self.state.lock().paused = paused;
+        self.high_watermark.send_modify(|_| {});
     }
 
     /// Makes every append fail with this error, or succeed again if `None`.
@@ -102,8 +103,16 @@ impl CoordinatorLog for MemoryLog {
         Ok(base)
     }
 
-    fn is_paused(&self) -> bool {
-        self.state.lock().paused
+    fn try_permit(&self) -> Option<Box<dyn Send>> {
+        if self.state.lock().paused { None } else { Some(Box::new(())) }
+    }
+
+    fn permit(&self) -> BoxFuture<'_, Box<dyn Send>> {
+        let mut changes = self.high_watermark.subscribe();
+        Box::pin(async move {
+            while self.try_permit().is_none() && changes.changed().await.is_ok() {}
+            Box::new(()) as Box<dyn Send>
+        })
     }
 
     fn start_offset(&self) -> i64 {

@@ -167,6 +167,22 @@ fn requests_wait_for_a_paused_log_and_then_run_in_order_before_the_timers() {
 }
 
 #[test]
+fn the_end_of_a_pause_wakes_the_shard() {
+    run(async {
+        let runtime = runtime();
+        let log = MemoryLog::new();
+        runtime.elected(0, 0, log.clone());
+        assert_eq!(send(&runtime, || AdderRequest::Add(1)).await, Ok(1));
+        log.pause(true);
+        let resume = async {
+            tokio::task::yield_now().await;
+            log.pause(false);
+        };
+        assert_eq!(tokio::join!(send(&runtime, || AdderRequest::Add(2)), resume).0, Ok(3));
+    });
+}
+
+#[test]
 fn a_load_waits_until_all_of_the_log_is_committed() {
     run(async {
         let (runtime, log) = (runtime(), MemoryLog::new());

@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use goatq_partition::AppendPermit;
 use goatq_protocol::record::Batch;
 use goatq_rpc::mirror::MirrorError;
 
@@ -29,10 +30,15 @@ impl Fetcher {
     }
 
     /// Advances the log start offset to the source's, durably: nothing repeats that once the source is lost. Blocks.
-    pub(super) fn follow_log_start(&self, assigned: &Assigned, source_start: i64) -> Result<(), MirrorError> {
+    pub(super) fn follow_log_start(
+        &self,
+        permit: &AppendPermit,
+        assigned: &Assigned,
+        source_start: i64,
+    ) -> Result<(), MirrorError> {
         let Assigned { partition, topic, leader_epoch, .. } = assigned;
         let before = partition.log_start_offset();
-        partition.follow_log_start(*leader_epoch, source_start).map_err(MirrorError::unavailable)?;
+        permit.follow_log_start(*leader_epoch, source_start).map_err(MirrorError::unavailable)?;
         if partition.log_start_offset() > before
             && let Some(dir) = self.mirrors.directories.of(&topic.name, partition.index())
         {

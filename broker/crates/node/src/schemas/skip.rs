@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use goatq_config::schemas::TOPIC;
 use goatq_controller::decide::mirrors::reversal::{has_unreadable_id_floor, schema_id_floor};
-use goatq_partition::Partition;
+use goatq_partition::{AppendPermit, Writer};
 use goatq_registry::Record;
 use tokio::time::{sleep, timeout};
 
@@ -24,7 +24,7 @@ impl Schemas {
     }
 
     /// Returns whether it has appended the floor. The caller has the turn, and a snapshot of the whole log.
-    pub(super) fn skip_ids(&self, partition: &Partition, snapshot: &Snapshot) -> Result<bool, Unavailable> {
+    pub(super) fn skip_ids(&self, permit: &AppendPermit, snapshot: &Snapshot) -> Result<bool, Unavailable> {
         if has_unreadable_id_floor(&self.parts.applied.image()) {
             return Err(Unavailable::new("the lowest free schema id is unreadable; see `goatq cluster doctor`"));
         }
@@ -34,8 +34,8 @@ impl Schemas {
         }
         let now_ms = self.parts.clock.wall_ms();
         let batch = build_batch(&records, now_ms).map_err(Unavailable::new)?;
-        self.ownership.lock().written = Some(partition.topic_id());
-        let appended = partition.append_internal(batch, None, now_ms);
+        self.ownership.lock().written = Some(permit.topic_id());
+        let appended = permit.append_internal(batch, None, now_ms);
         appended.map(|_| true).map_err(|error| Unavailable::new(format_args!("cannot write to {TOPIC}: {error}")))
     }
 
@@ -45,10 +45,11 @@ impl Schemas {
             && let Ok(Some(location)) = locate(&self.parts.applied.image())
             && let Ok(partition) = self.led_partition(location.leadership)
             && self.refusal(&partition, snapshot).await.is_none()
+            && let Ok(permit) = partition.permit(Writer::Internal).await
             && let Ok(_turn) = self.turn.try_lock()
             && snapshot.history == Some(location.history)
             && partition.log_end_offset() == snapshot.next_offset
-            && let Err(Unavailable(error)) = self.skip_ids(&partition, snapshot)
+            && let Err(Unavailable(error)) = self.skip_ids(&permit, snapshot)
         {
             tracing::debug!(error, "cannot skip schema ids yet");
         }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use goatq_config::schemas::{LISTENER, TOPIC};
-use goatq_partition::{InternalAppendError, Partition};
+use goatq_partition::{AppendPermit, InternalAppendError, Partition, Writer};
 use goatq_protocol::record::{BatchBuilder, BatchOptions, BuildError, NewRecord, RecordHeader};
 use goatq_registry::{Outcome, Record, Response};
 use tokio::time::timeout;
@@ -62,20 +62,20 @@ impl Schemas {
                 if outcome.records.is_empty() {
                     return Ok(outcome.response);
                 }
-                partition.wait_for_switch().await;
                 if let Some(refusal) = self.refusal(&partition, &snapshot).await {
                     return Ok(refusal);
                 }
+                let permit = partition.permit(Writer::Internal).await.map_err(Unavailable::new)?;
                 let is_same_log = snapshot.history.is_some_and(|history| history.topic_id == leadership.topic_id);
                 if is_same_log && self.led_partition(leadership)?.log_end_offset() == snapshot.next_offset {
-                    if self.skip_ids(&partition, &snapshot)? {
+                    if self.skip_ids(&permit, &snapshot)? {
                         continue;
                     }
-                    let response = self.append(&partition, leadership, snapshot.next_offset, call, outcome).await;
+                    let response = self.append(permit, leadership, snapshot.next_offset, call, outcome).await;
                     drop(turn);
                     return response;
                 }
-                drop(turn);
+                drop((permit, turn));
                 tokio::time::sleep(Duration::from_millis(1)).await;
             }
         })
@@ -99,7 +99,7 @@ impl Schemas {
 
     async fn append(
         &self,
-        partition: &Partition,
+        permit: AppendPermit,
         leadership: Leadership,
         offset: i64,
         call: &Call,
@@ -108,7 +108,7 @@ impl Schemas {
         let now_ms = self.parts.clock.wall_ms();
         let batch = build_batch(&outcome.records, now_ms).map_err(Unavailable::new)?;
         self.ownership.lock().written = Some(leadership.topic_id);
-        let appended = match partition.append_internal(batch, None, now_ms) {
+        let appended = match permit.append_internal(batch, None, now_ms) {
             Ok(appended) => appended,
             Err(InternalAppendError::Invalid(reason)) => {
                 let message = format!("Cannot write to {TOPIC}: {reason}. Raise the topic's max.message.bytes");
@@ -120,6 +120,8 @@ impl Schemas {
             }
             Err(error) => return Err(WriteError::Unknown(format!("cannot write to {TOPIC}: {error}"))),
         };
+        let partition = Arc::clone(&permit);
+        drop(permit);
         // From here on the change can take effect, whether or not the caller learns of it.
         if let Some(change) = &outcome.change {
             self.audit_change(&call.caller, change);
@@ -127,7 +129,7 @@ impl Schemas {
         if (appended.base_offset, appended.leader_epoch) != (offset, leadership.epoch) {
             return Err(WriteError::Unknown(format!("another client wrote to {TOPIC} at the same time")));
         }
-        committed(partition, appended.last_offset + 1, leadership).await.map_err(|it| WriteError::Unknown(it.0))?;
+        committed(&partition, appended.last_offset + 1, leadership).await.map_err(|it| WriteError::Unknown(it.0))?;
         Ok(outcome.response)
     }
 }

@@ -1,16 +1,19 @@
 //! Keeps a change of leader from duplicating the records in flight.
 //!
-//! - A leader that is about to stop, or to lose its replica, first *drains*: producers wait until the ISR has all
-//!   records and the leadership has moved. That also spares the replicas a truncation.
-//! - A leader that becomes a follower learns from its successor which records have survived, and acknowledges those.
+//! Every planned change starts with [`begin_handover`]: producers wait until the ISR has all records and the leadership
+//! has moved. That also spares the replicas a truncation.
+//!
+//! A leader can still be deposed with records in flight: for a fault, after a drain that took too long, or below format
+//! level 5. It then learns from its successor which records have survived, and acknowledges those.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use goatq_runtime::purgatory::Signal;
+use tokio::time::timeout;
 
-use crate::partition::{NONE, Partition};
+use crate::partition::Partition;
 
 /// How long producers wait for each step of a handover: the drain, and the controller's decision. Connections admit
 /// only what completes well within this time, or else one request each.
@@ -19,50 +22,58 @@ const HANDOVER_TIMEOUT: Duration = Duration::from_secs(2);
 const SUCCESSOR_TIMEOUT: Duration = Duration::from_secs(10);
 const LOCK_BACKOFF: Duration = Duration::from_millis(5);
 
-/// Makes the producers of some partitions wait, until their leadership moves or this is dropped.
-#[must_use = "producers go on when this is dropped"]
-pub struct Drain(Vec<Arc<Partition>>);
+/// Withholds the permits of a partition's producers until it is dropped.
+struct Handover {
+    partition: Arc<Partition>,
+    leader_epoch: i32,
+}
 
-/// Drains the partitions that another replica can lead: waits until their records so far are committed.
-pub async fn drain(mut partitions: Vec<Arc<Partition>>) -> Drain {
-    partitions.retain(|partition| !partition.is_stalled() && partition.in_sync_replicas() > 1);
-    for partition in &partitions {
-        partition.drains.fetch_add(1, Ordering::AcqRel);
+/// Holds back the producers of these partitions, and waits a limited time until their records so far are committed. The
+/// caller then has the leaderships moved. Those that stay take records again by themselves. Cancel-safe.
+pub async fn begin_handover(partitions: Vec<Arc<Partition>>) {
+    let handovers: Vec<_> = partitions.into_iter().filter_map(Handover::begin).collect();
+    if handovers.is_empty() {
+        return;
     }
-    let drain = Drain(partitions);
-    let committed = async {
-        let ends = Vec::from_iter(drain.0.iter().map(|partition| partition.log_end_offset()));
-        for (partition, end) in drain.0.iter().zip(ends) {
-            // An error means leadership has already moved.
-            let _ = partition.wait_committed(end - 1, partition.leader_epoch()).await;
+    let drain = async move {
+        if timeout(HANDOVER_TIMEOUT, join_all(handovers.iter().map(Handover::drain))).await.is_err() {
+            tracing::info!(
+                "followers did not catch up before the leadership transfer; uncommitted records may be truncated"
+            );
         }
+        tokio::spawn(timeout(HANDOVER_TIMEOUT, join_all(handovers.into_iter().map(Handover::finish))));
     };
-    if tokio::time::timeout(HANDOVER_TIMEOUT, committed).await.is_err() {
-        tracing::info!(
-            "followers did not catch up before the leadership transfer; uncommitted records may be truncated"
-        );
-    }
-    drain
+    // It fails only if the node stops.
+    let _ = tokio::spawn(drain).await;
 }
 
-impl Drain {
-    /// Waits a limited time for the leaderships to move. Those that stay take records again.
-    pub async fn finish(self) {
-        let moved = async {
-            for partition in &self.0 {
-                partition.wait_for_handover().await;
-            }
-        };
-        let _ = tokio::time::timeout(HANDOVER_TIMEOUT, moved).await;
-    }
-}
-
-impl Drop for Drain {
-    fn drop(&mut self) {
-        for partition in &self.0 {
-            partition.drains.fetch_sub(1, Ordering::AcqRel);
-            partition.high_watermark.nudge();
+impl Handover {
+    fn begin(partition: Arc<Partition>) -> Option<Self> {
+        let leader_epoch = partition.leader_epoch();
+        if !partition.leads_in(leader_epoch) || partition.is_stalled() {
+            return None;
         }
+        partition.permits.lock().handover = Some(leader_epoch);
+        Some(Self { partition, leader_epoch })
+    }
+
+    async fn drain(&self) {
+        self.partition.until_permits_return().await;
+        let last = LastAppend { offset: self.partition.log_end_offset() - 1, leader_epoch: self.leader_epoch };
+        if self.partition.wait_committed(last.offset, last.leader_epoch).await.is_ok() {
+            *self.partition.drained.lock() = Some(last);
+        }
+    }
+
+    async fn finish(self) {
+        self.partition.until_handed_over(self.leader_epoch).await;
+    }
+}
+
+impl Drop for Handover {
+    fn drop(&mut self) {
+        self.partition.permits.lock().handover.take_if(|epoch| *epoch == self.leader_epoch);
+        self.partition.permits_changed.notify_waiters();
     }
 }
 
@@ -76,49 +87,15 @@ pub struct LastAppend {
 }
 
 impl Partition {
-    /// Rejects client appends until the epoch ends or [`Self::cancel_handover`] is called. Returns `None` and keeps
-    /// accepting appends if no replica can take over.
-    pub fn hand_over(&self) -> Option<LastAppend> {
-        let leader = self.leader.lock();
-        let state = leader.as_ref().filter(|leader| leader.in_sync() > 1)?;
-        self.handing_over.store(state.epoch(), Ordering::Release);
-        Some(LastAppend { offset: self.log().log_end_offset().saturating_sub(1), leader_epoch: state.epoch() })
-    }
-
-    /// Resumes client appends because no other replica took over.
-    pub fn cancel_handover(&self) {
-        self.handing_over.store(NONE, Ordering::Release);
-    }
-
-    /// Returns whether a handover is in progress in this epoch. Checked under the leader lock, so no client append
-    /// follows the start of a handover.
-    #[doc(hidden)]
-    pub fn is_handing_over(&self, leader_epoch: i32) -> bool {
-        self.handing_over.load(Ordering::Acquire) == leader_epoch
-    }
-
-    /// Returns whether producers should [wait](Self::wait_for_handover) before they append.
-    #[doc(hidden)]
-    pub fn is_draining(&self) -> bool {
-        self.drains.load(Ordering::Acquire) > 0 && self.is_leader()
-    }
-
-    /// Waits until the leadership has moved, or the drain has ended. Cancel-safe.
-    #[doc(hidden)]
-    pub async fn wait_for_handover(&self) {
-        let signal = Signal::default();
-        while let Some(_watcher) = self.high_watermark.wait_for(i64::MAX, &signal, &self.context.commits)
-            && self.is_draining()
-        {
-            signal.woken().await;
-        }
-    }
-
     /// Returns whether a later leader commits the record that this node appended at `offset` in `leader_epoch`. Returns
     /// false if the record is truncated, or if this replica cannot find out in time. A leader that succeeds itself has
     /// no such limit. Cancel-safe.
     #[doc(hidden)]
     pub async fn is_committed_by_successor(&self, offset: i64, leader_epoch: i32, now: Duration) -> bool {
+        // A request may look only after the handover, when a reassignment has already removed this replica.
+        if self.drained.lock().is_some_and(|last| last.leader_epoch == leader_epoch && offset <= last.offset) {
+            return true;
+        }
         let remaining = (*self.deposed_at.lock() + SUCCESSOR_TIMEOUT).saturating_sub(now);
         let signal = Signal::default();
         let outcome = async {
@@ -143,7 +120,7 @@ impl Partition {
         if self.is_leader() {
             return outcome.await;
         }
-        tokio::time::timeout(remaining, outcome).await.unwrap_or(false)
+        timeout(remaining, outcome).await.unwrap_or(false)
     }
 
     /// Waits until the leader epoch ends for any reason. Cancel-safe.

@@ -564,13 +564,14 @@ fn a_diverged_follower_starts_over_if_it_ends_at_the_leaders_start_within_a_batc
 fn leader_rejects_client_appends_during_handover() {
     let fixture = fixture(Durability::Fsync);
     let partition = &fixture.partition;
+    let produce = |batch: Bytes| partition.append_client(Some(batch.into()), append_options(true), NOW);
     fixture.lead(5);
     assert_eq!(partition.hand_over(), None, "no replica can take over");
-    fixture.produce(batch(&["a"])).expect("appended");
+    produce(batch(&["a"])).expect("appended");
     fixture.assign_to(NODE, 6, &[NODE, 2]);
-    fixture.produce(batch(&["b", "c"])).expect("appended");
+    produce(batch(&["b", "c"])).expect("appended");
     assert_eq!(partition.hand_over(), Some(LastAppend { offset: 2, leader_epoch: 6 }));
-    let refused = fixture.produce(batch(&["d"])).expect_err("handover in progress");
+    let refused = produce(batch(&["d"])).expect_err("handover in progress");
     assert!(matches!(refused, AppendError::HandsOver { leader_epoch: 6 }), "{refused}");
     // Coordinators keep appending until leadership has moved.
     assert_eq!(partition.append_internal(batch(&["offsets"]), None, NOW).expect("appended").base_offset, 3);
@@ -580,10 +581,10 @@ fn leader_rejects_client_appends_during_handover() {
     over.now_or_never().expect("leadership has moved");
     // Client appends resume in a later epoch, and after a cancelled handover.
     fixture.assign_to(NODE, 8, &[NODE, 2]);
-    fixture.produce(batch(&["d"])).expect("appended");
+    produce(batch(&["d"])).expect("appended");
     partition.hand_over().expect("a follower can take over");
     partition.cancel_handover();
-    fixture.produce(batch(&["e"])).expect("appended");
+    produce(batch(&["e"])).expect("appended");
 }
 
 /// When `min.insync.replicas` changes together with the assignment, commits use the higher value in between.

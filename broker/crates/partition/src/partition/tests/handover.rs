@@ -2,6 +2,9 @@
 
 use super::*;
 use crate::replication::leader::FollowerFetch;
+use crate::{Writer, begin_handover};
+
+const PRODUCER: Writer = Writer::Producer { bytes: 1 };
 
 /// Has uncommitted records at offsets 0 and 1, from epoch 5.
 fn with_uncommitted_records() -> Fixture {
@@ -46,20 +49,39 @@ async fn producers_do_not_wait_long_for_a_silent_or_absent_successor() {
 #[tokio::test(start_paused = true)]
 async fn a_handover_holds_producers_until_it_ends_either_way() {
     let fixture = with_uncommitted_records();
-    let drain = || crate::drain(vec![fixture.partition.clone()]);
-    let [first, second] = [drain().await, drain().await];
-    fixture.produce(batch(&["without acks"])).expect("a drain refuses nothing");
-    let mut held = fixture.partition.wait_for_handover().boxed();
-    first.finish().await;
-    assert_eq!((&mut held).now_or_never(), None);
-    second.finish().await;
-    assert_eq!(held.now_or_never(), Some(()));
+    let partition = &fixture.partition;
+    let started = tokio::time::Instant::now();
+    begin_handover(vec![partition.clone()]).await;
+    let writers = [PRODUCER, Writer::Copier, Writer::ProducerWithoutAcks { bytes: 1 }, Writer::Internal];
+    assert_eq!(writers.map(|writer| partition.try_permit(writer).unwrap().is_some()), [false, false, true, true]);
+    partition.permit(PRODUCER).await.unwrap();
+    assert_eq!(started.elapsed().as_secs(), 4, "neither the follower nor the controller responds");
 
-    let _third = drain().await;
-    let mut held = fixture.partition.wait_for_handover().boxed();
-    assert_eq!((&mut held).now_or_never(), None);
+    begin_handover(vec![partition.clone()]).await;
+    let mut held = partition.permit(PRODUCER).boxed();
+    assert!((&mut held).now_or_never().is_none());
     fixture.assign_to(2, 6, &[NODE, 2]);
-    assert_eq!(held.now_or_never(), Some(()));
+    tokio::time::timeout(Duration::from_millis(10), held).await.expect("woken").unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_handover_drains_the_appends_in_progress_and_they_succeed_without_the_replica() {
+    let fixture = with_uncommitted_records();
+    let partition = &fixture.partition;
+    partition.publish(Some(2));
+    let permit = partition.try_permit(PRODUCER).unwrap();
+    let mut handover = begin_handover(vec![partition.clone()]).boxed();
+    let mut is_drained = async || tokio::time::timeout(Duration::from_millis(10), &mut handover).await.is_ok();
+    assert!(!is_drained().await);
+    fixture.produce(batch(&["c"])).expect("appended");
+    drop(permit);
+    assert!(!is_drained().await);
+    fixture.sync();
+    partition.publish(Some(3));
+    assert!(is_drained().await);
+    partition.close();
+    assert!(partition.is_committed_by_successor(2, 5, Duration::ZERO).await);
+    assert!(!partition.is_committed_by_successor(3, 5, Duration::ZERO).await);
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,6 +1,7 @@
 //! What goes on and what waits while a moved log replaces its original.
 
 use super::*;
+use crate::Writer;
 
 fn copy_of(fixture: &Fixture) -> Arc<Log> {
     fixture_on(fixture.disk.crash_image(), Durability::Fsync, usize::MAX).partition.log()
@@ -31,16 +32,21 @@ async fn network_threads_do_not_block_on_an_announced_switch() {
     let partition = &fixture.partition;
     fixture.assign_to(2, 5, &[NODE, 2]);
     let position = partition.next_fetch(Duration::ZERO).unwrap();
-    let switch = partition.announce_switch().await;
+    let permit = partition.try_permit(Writer::Internal).unwrap();
+    let mut switch = partition.announce_switch().boxed();
+    assert!((&mut switch).now_or_never().is_none(), "an append is in progress");
+    drop(permit);
+    let switch = switch.now_or_never().unwrap();
+    let mut held = partition.permit(Writer::Internal).boxed();
     let replace = |_: &Arc<Log>| {
         assert_eq!(partition.next_fetch(Duration::ZERO), None);
         assert_eq!(partition.fetch_ahead(&position, Duration::ZERO), None);
         assert_eq!(partition.fetch_paused_until(), None);
-        assert_eq!(partition.wait_for_switch().now_or_never(), None);
+        assert!((&mut held).now_or_never().is_none());
         Ok::<_, ()>(copy_of(&fixture))
     };
     partition.replace_log(replace, |_| ()).unwrap().unwrap();
     drop(switch);
-    assert_eq!(partition.wait_for_switch().now_or_never(), Some(()));
+    held.now_or_never().expect("woken").unwrap();
     assert_eq!(partition.next_fetch(Duration::ZERO), Some(position));
 }

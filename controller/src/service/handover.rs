@@ -1,0 +1,130 @@
+//! Lets leaders drain before a planned change deposes them: an election, maintenance or a reassignment.
+//!
+//! The command is decided twice. The first decision shows whom it would depose, and is committed only if that is nobody.
+//! A leader that proposes the change itself, because it stops or completes a reassignment, drains without being asked.
+
+use std::{collections::BTreeMap, sync::OnceLock, time::Duration};
+
+use futures_util::future::{BoxFuture, join, join_all};
+use goatq_protocol::Uuid;
+use serde::{Deserialize, Serialize};
+use tokio::{sync::RwLock, time::timeout};
+
+use super::{Controller, SubmitError, calls::LeaderRequest};
+use crate::{
+    decide::{Command, Context, Decision, elect_leaders::ElectLeaders},
+    format::Gate,
+    raft::guard::NodeClient,
+    record::MetadataRecord,
+};
+
+/// How long a change waits for a drain. The leaders that are done hold their producers meanwhile, for at most twice this.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
+
+type HandoverListener = Box<dyn Fn(BeginHandover) -> BoxFuture<'static, ()> + Send + Sync>;
+
+#[derive(Default)]
+pub(super) struct Handovers {
+    listener: OnceLock<HandoverListener>,
+    /// Shared by the commands that wait for a drain. Later ones must not overtake them.
+    order: RwLock<()>,
+}
+
+/// Asks a broker to drain these partitions, given by topic id, index and leader epoch.
+#[doc(hidden)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct BeginHandover(pub Vec<(Uuid, i32, i32)>);
+
+impl LeaderRequest for BeginHandover {
+    const NAME: &'static str = "BeginHandover";
+    /// Whether the drain has ended in time.
+    type Answer = bool;
+
+    async fn answer(self, controller: &Controller) -> Result<bool, SubmitError> {
+        let Some(drain) = controller.running.handovers.listener.get() else { return Ok(true) };
+        Ok(timeout(DRAIN_TIMEOUT, drain(self)).await.is_ok())
+    }
+}
+
+impl LeaderRequest for ElectLeaders {
+    const NAME: &'static str = "ElectLeaders";
+    type Answer = <Self as Command>::Response;
+
+    fn answer(self, controller: &Controller) -> impl Future<Output = Result<Self::Answer, SubmitError>> + Send {
+        controller.submit_with_handover(self)
+    }
+}
+
+/// Carries out a command, or else returns the request for each leader that it would depose.
+#[derive(Clone)]
+struct UnlessDeposing<C>(C);
+
+impl<C: Command> Command for UnlessDeposing<C> {
+    type Response = Result<C::Response, BTreeMap<u64, BeginHandover>>;
+
+    fn decide(self, cx: &mut Context<'_>) -> Decision<Self::Response> {
+        let Decision { records, response } = self.0.decide(cx);
+        let mut deposed: BTreeMap<u64, BeginHandover> = BTreeMap::new();
+        for record in &records {
+            if let MetadataRecord::PartitionChange(change) = record
+                && let Some(topic) = cx.image.topics.by_id(&change.topic_id)
+                && let Some(before) = topic.partition(change.partition_id)
+                && let Ok(leader) = u64::try_from(before.leader)
+                && change.leader >= 0
+                && change.leader != before.leader
+            {
+                deposed.entry(leader).or_default().0.push((topic.id, change.partition_id, before.leader_epoch));
+            }
+        }
+        if deposed.is_empty() || !cx.image.features.allows(Gate::Handovers) {
+            return Decision { records, response: Ok(response) };
+        }
+        Decision::unchanged(Err(deposed))
+    }
+}
+
+impl Controller {
+    /// Sets what drains the local broker's partitions. Only the first call counts.
+    #[doc(hidden)]
+    pub fn on_handover(&self, listener: HandoverListener) {
+        self.running.handovers.listener.get_or_init(|| listener);
+    }
+
+    /// Like [`Controller::submit_once_formed`], after the leaders that the command deposes have drained.
+    pub(super) fn submit_with_handover<C: Command>(
+        &self,
+        command: C,
+    ) -> BoxFuture<'_, Result<C::Response, SubmitError>> {
+        Box::pin(async move {
+            drop(self.running.handovers.order.write().await);
+            let deposed = match self.submit_once_formed(UnlessDeposing(command.clone())).await? {
+                Ok(response) => return Ok(response),
+                Err(deposed) => deposed,
+            };
+            let controller = self.clone();
+            // Producers now wait for the change, so it goes on even if the caller gives up.
+            let change = tokio::spawn(async move {
+                let place = controller.running.handovers.order.read().await;
+                join_all(deposed.into_iter().map(|(leader, request)| controller.drain(leader, request))).await;
+                // The first poll queues the command.
+                join(controller.submit_here(command), async move { drop(place) }).await.0
+            });
+            change.await.unwrap_or(Err(SubmitError::Stopped))
+        })
+    }
+
+    async fn drain(&self, leader: u64, request: BeginHandover) {
+        let is_drained = if leader == *self.running.raft.node_id() {
+            request.answer(self).await == Ok(true)
+        } else if let Some(node) = self.running.members.get(leader) {
+            let transport = &*self.running.transport;
+            let client = NodeClient { transport, target: leader, node: &node, timeout: DRAIN_TIMEOUT * 3 / 2 };
+            matches!(client.call(BeginHandover::NAME, &request).await, Ok(Some(true)))
+        } else {
+            false
+        };
+        if !is_drained {
+            tracing::info!(broker = leader, "moving leaderships although their broker has not drained them in time");
+        }
+    }
+}
