@@ -68,11 +68,6 @@ fn a_replica_that_has_just_arrived_takes_space() {
 }
 
 #[test]
-fn a_follower_behind_a_cut_link_leaves_the_isr_within_seconds() {
-    simulator(&["run", "--lasting", "--first", "25", "--seeds", "1"]);
-}
-
-#[test]
 fn clients_that_use_up_the_memory_do_not_stop_the_others() {
     simulator(&["run", "--scarce", "--seeds", "2"]);
 }

@@ -33,6 +33,11 @@ fn one_good_copy_repairs_the_others_during_faults() {
 }
 
 #[test]
+fn a_follower_behind_a_cut_link_leaves_the_isr_within_seconds() {
+    simulator(&["run", "--lasting", "--first", "25", "--seeds", "1"]);
+}
+
+#[test]
 fn each_script_reaches_its_case_and_passes() {
     simulator(&["run", "--scripted", "--seeds", &SCRIPT_COUNT.to_string()]);
 }
