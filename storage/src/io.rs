@@ -46,6 +46,7 @@ pub mod sim;
 mod syscall;
 #[cfg(target_os = "linux")]
 pub mod uring;
+pub(crate) mod waits;
 
 /// An asynchronous disk operation. It starts on the first poll, then runs to completion even if the future is dropped.
 /// It owns all its buffers.
@@ -58,6 +59,8 @@ pub use reservation::Reservation;
 #[doc(hidden)]
 pub use scheduler::IoClass;
 pub use syscall::give_huge_pages_on_request;
+#[doc(hidden)]
+pub use waits::{BriefGuard, BriefMutex, NoDiskWaits};
 
 /// The access and creation mode for [`Disk::open`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,8 +1,7 @@
 //! The log of one partition: segments in Kafka's format, their in-memory state, and all operations on them.
 //!
-//! A [`Log`] is shared (`Arc<Log>`) and guards its state with one briefly held lock. The only disk I/O under that lock
-//! is an append's write to the page cache, file creation during a segment roll, truncation, and one directory sync
-//! per 2^30 offsets.
+//! A [`Log`] is shared (`Arc<Log>`) and guards its state with one briefly held lock. Its holder does not wait for the
+//! disk; `io/waits.rs` lists the exceptions.
 //!
 //! | Calls | Where they may run |
 //! |---|---|
@@ -65,6 +64,7 @@ use crate::commit::group_commit::{DirtyMark, DurableListener, GroupCommit};
 use crate::config::LogConfig;
 use crate::error::{AppendError, LogError, OpenError, ReadError};
 use crate::health::DirHealth;
+use crate::io::waits::BriefMutex;
 use crate::producer::account::LoadPermit;
 use crate::segment::reader::Range;
 use read::disk::Hints;
@@ -99,10 +99,10 @@ pub struct Log {
     is_damaged: AtomicBool,
     /// Data loss that recovery detected, until it has been reported.
     loss: Mutex<Option<Loss>>,
-    state: Mutex<State>,
+    state: BriefMutex<State>,
     /// Signalled when a group commit write ends, for threads that wait with the state lock.
     write_done: Condvar,
-    /// The same signal, for async tasks.
+    /// The same signal, for async tasks. They also get it when a truncation ends.
     write_done_async: Notify,
     start: AtomicI64,
     /// The log start offset in the directory's last checkpoint.
@@ -188,7 +188,7 @@ impl Log {
             saved_start: AtomicI64::new(state.start),
             end: AtomicI64::new(state.end),
             durable: AtomicI64::new(state.durable),
-            state: Mutex::new(state),
+            state: BriefMutex::new(state),
             write_done: Condvar::new(),
             write_done_async: Notify::new(),
             hints: Hints::default(),
@@ -468,7 +468,7 @@ impl Log {
 
 impl Drop for Log {
     fn drop(&mut self) {
-        if !self.state.get_mut().staging.is_idle() {
+        if !self.state.lock().staging.is_idle() {
             self.mark.keep_journal();
         }
     }

@@ -91,6 +91,8 @@ pub(crate) struct Segment {
     pub(crate) direct_read_end: AtomicU64,
     /// The position up to which commits have allocated the file ahead of their writes.
     pub(crate) allocated_end: AtomicU64,
+    /// The file may have zeros or allocated space after its batches.
+    is_padded: AtomicBool,
     exposed: Mutex<Exposed>,
     pub(crate) condition: Mutex<Condition>,
     pub(crate) unindexed: Mutex<UnindexedTimes>,
@@ -118,6 +120,7 @@ impl Segment {
             checked_end: AtomicI64::new(-1),
             direct_read_end: AtomicU64::new(0),
             allocated_end: AtomicU64::new(0),
+            is_padded: AtomicBool::new(false),
             exposed: Mutex::default(),
             condition: Mutex::new(Condition::unverified(size)),
             unindexed: Mutex::default(),
@@ -172,14 +175,34 @@ impl Segment {
         self.modified_ms.load(Ordering::Relaxed)
     }
 
-    /// Removes the zeros and the space allocated after the batches from its file. Returns whether there were any.
-    pub(crate) fn trim(&self, file: &dyn DiskFile) -> io::Result<bool> {
-        let has_padding = file.len()?.max(self.allocated_end.swap(0, Ordering::Relaxed)) > self.size();
-        if has_padding {
+    pub(crate) fn is_padded(&self) -> bool {
+        self.is_padded.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn set_padded(&self, is_padded: bool) {
+        self.is_padded.store(is_padded, Ordering::Release);
+    }
+
+    /// Returns the file if it has anything to [trim](Self::trim). The caller excludes writes.
+    pub(crate) fn padded_file(&self) -> io::Result<Option<Arc<dyn DiskFile>>> {
+        if !self.is_padded() {
+            return Ok(None);
+        }
+        // A missing file is damage to repair, and no reason to fail the directory.
+        let file = self.log.get_or_create()?;
+        self.set_padded(file.len()?.max(self.allocated_end.load(Ordering::Relaxed)) > self.size());
+        Ok(self.is_padded().then_some(file))
+    }
+
+    /// Removes the zeros and the space allocated after the batches. The caller excludes writes. Blocks.
+    pub(crate) fn trim(&self) -> io::Result<()> {
+        if let Some(file) = self.padded_file()? {
             file.truncate(self.size())?;
+            self.allocated_end.store(0, Ordering::Relaxed);
+            self.set_padded(false);
             self.on_written();
         }
-        Ok(has_padding)
+        Ok(())
     }
 
     pub(crate) fn summary(&self) -> Option<IndexSummary> {

@@ -17,6 +17,7 @@ use std::{
 
 use parking_lot::Mutex;
 
+use crate::io::waits::AllowedWait;
 use crate::io::{Disk, DiskFile, OpenMode, is_out_of_descriptors};
 
 /// How many files to close at once when the process runs out of file descriptors.
@@ -209,10 +210,10 @@ impl FileSlot {
         name.push(".tmp");
         let temporary = PathBuf::from(name);
         let file = self.cache.disk.open(&temporary, OpenMode::Create)?;
-        file.truncate(0)?;
+        AllowedWait::Rebuild.run(|| file.truncate(0))?;
         file.write_at(&[IoSlice::new(content)], 0)?;
         file.sync().await?;
-        self.replace_with(&temporary)
+        AllowedWait::Rebuild.run(|| self.replace_with(&temporary))
     }
 
     /// Renames another file over this one. Open handles keep the old content.

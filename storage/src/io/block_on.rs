@@ -28,6 +28,7 @@ impl Wake for Unpark {
 
 /// Runs a future to completion. Must not be called on a thread that serves requests.
 pub(crate) fn block_on<F: Future>(future: F) -> F::Output {
+    super::waits::assert_may_wait();
     let mut future = pin!(future);
     let waker = Waker::from(Arc::new(Unpark(thread::current())));
     let mut context = Context::from_waker(&waker);

@@ -21,6 +21,7 @@ use bytes::Bytes;
 use rustix::fs::{Advice, FallocateFlags};
 use rustix::io::Errno;
 
+use super::waits::assert_may_wait;
 use super::{
     AlignedBuffer, DirectFile, DirectMode, Disk, DiskFile, Entry, FileLock, IoFuture, OpenMode, Space,
     direct::ALIGNMENT, same_directory, syscall,
@@ -180,15 +181,18 @@ impl<D: Driver> Disk for OsDisk<D> {
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        assert_may_wait();
         same_directory(from, to)?;
         Ok(rustix::fs::rename(from, to)?)
     }
 
     fn move_file(&self, from: &Path, to: &Path) -> io::Result<()> {
+        assert_may_wait();
         Ok(rustix::fs::rename(from, to)?)
     }
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
+        assert_may_wait();
         Ok(rustix::fs::unlink(path)?)
     }
 
@@ -199,14 +203,17 @@ impl<D: Driver> Disk for OsDisk<D> {
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
+        assert_may_wait();
         std::fs::create_dir_all(path)
     }
 
     fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
+        assert_may_wait();
         self.fd_reserve.open(|| std::fs::remove_dir_all(path))
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<Entry>> {
+        assert_may_wait();
         let mut entries = Vec::new();
         for entry in self.fd_reserve.open(|| std::fs::read_dir(dir))? {
             let entry = entry?;
@@ -334,6 +341,7 @@ impl<D: Driver> DiskFile for OsFile<D> {
     }
 
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+        assert_may_wait();
         read_fully(&self.file, buffer, offset)
     }
 
@@ -421,6 +429,7 @@ impl<D: Driver> DiskFile for OsFile<D> {
     }
 
     fn write_back(&self, part: Range<u64>) -> io::Result<()> {
+        assert_may_wait();
         if part.is_empty() {
             return Ok(());
         }
@@ -437,10 +446,12 @@ impl<D: Driver> DiskFile for OsFile<D> {
     }
 
     fn sync_now(&self) -> io::Result<()> {
+        assert_may_wait();
         sync_file(&self.file, self.sync)
     }
 
     fn truncate(&self, len: u64) -> io::Result<()> {
+        assert_may_wait();
         retry(|| rustix::fs::ftruncate(self.file.as_fd(), len))
     }
 
@@ -451,6 +462,7 @@ impl<D: Driver> DiskFile for OsFile<D> {
 
     #[cfg(target_os = "linux")]
     fn preallocate_part(&self, part: std::ops::Range<u64>) -> io::Result<()> {
+        assert_may_wait();
         if part.is_empty() {
             return Ok(());
         }

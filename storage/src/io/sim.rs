@@ -21,6 +21,7 @@ use std::{
 use parking_lot::{Mutex, MutexGuard};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 
+use super::waits::assert_may_wait;
 use super::{DirectFile, Disk, DiskFile, Entry, FileLock, OpenMode, Space, same_directory};
 
 mod bandwidth;
@@ -495,6 +496,7 @@ impl Disk for SimDisk {
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        assert_may_wait();
         same_directory(from, to)?;
         let mut state = self.state()?;
         if state.trigger_fault(from, |fault| matches!(fault, Fault::FailNames(_)), true) {
@@ -519,6 +521,7 @@ impl Disk for SimDisk {
     }
 
     fn move_file(&self, from: &Path, to: &Path) -> io::Result<()> {
+        assert_may_wait();
         let mut state = self.state()?;
         if state.trigger_fault(from, |fault| matches!(fault, Fault::FailNames(_)), true) {
             return Err(eio("simulated directory error"));
@@ -543,6 +546,7 @@ impl Disk for SimDisk {
     }
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
+        assert_may_wait();
         let mut state = self.state()?;
         if state.trigger_fault(path, |fault| matches!(fault, Fault::FailNames(_)), true) {
             return Err(eio("simulated directory error"));
@@ -555,6 +559,7 @@ impl Disk for SimDisk {
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
+        assert_may_wait();
         let state = self.state()?;
         let mut dir = state.root.clone();
         let mut names = components(path)?.into_iter().peekable();
@@ -577,6 +582,7 @@ impl Disk for SimDisk {
     }
 
     fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
+        assert_may_wait();
         let mut state = self.state()?;
         let (parent, name) = parent_of(&state.root, path)?;
         let dir = find_dir(&state.root, path)?;
@@ -586,6 +592,7 @@ impl Disk for SimDisk {
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<Entry>> {
+        assert_may_wait();
         let state = self.state()?;
         let dir = find_dir(&state.root, dir)?;
         let names = dir.lock();

@@ -116,7 +116,8 @@ impl Log {
         let state = self.state.lock();
         state.recovery_point < state.end
             || state.unsynced_since_ms.is_some()
-            || state.writer.is_padded()
+            || state.writer.segment.is_padded()
+            || state.uncheckpointed.iter().any(|segment| segment.is_padded())
             || !state.staging.is_idle()
             || !state.pending_deletions.is_empty()
             || self.saved_start_offset() < state.start

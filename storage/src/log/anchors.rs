@@ -11,6 +11,7 @@ use std::path::Path;
 
 use super::Log;
 use super::state::State;
+use crate::io::waits::AllowedWait;
 use crate::io::{Disk, OpenMode};
 use crate::segment::format::{FileKind, FileName, Suffix};
 use crate::segment::jump;
@@ -24,7 +25,7 @@ pub(super) fn is_anchor(file: &FileName) -> bool {
 }
 
 /// About two for each stretch in which the log has had a batch. The caller syncs the directory after a change.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Anchors(BTreeSet<i64>);
 
 impl Anchors {
@@ -59,7 +60,7 @@ impl Anchors {
 
     pub(super) fn remove(&mut self, disk: &dyn Disk, dir: &Path, offsets: impl RangeBounds<i64>) -> io::Result<()> {
         for offset in Vec::from_iter(self.0.range(offsets).copied()) {
-            match disk.remove_file(&dir.join(name(offset).to_string())) {
+            match AllowedWait::OffsetJump.run(|| disk.remove_file(&dir.join(name(offset).to_string()))) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
                 _ => self.0.remove(&offset),
             };
@@ -85,6 +86,6 @@ impl Log {
         state.anchors.add(disk, &self.dir, next)?;
         let first = state.first_base_offset();
         state.anchors.remove(disk, &self.dir, ..=first)?;
-        disk.sync_dir(&self.dir).map_err(|error| self.on_sync_error(error))
+        AllowedWait::OffsetJump.run(|| disk.sync_dir(&self.dir)).map_err(|error| self.on_sync_error(error))
     }
 }

@@ -14,7 +14,7 @@ use std::sync::{Arc, atomic::Ordering};
 
 use goatq_protocol::record::Batch;
 
-use super::recovery::replay;
+use super::recovery::replay::LogFiles;
 use super::state::State;
 use super::write::append::end_marker;
 use super::{Log, LogResources, files};
@@ -22,6 +22,7 @@ use crate::cache::files::FileSlot;
 use crate::error::ReadError;
 use crate::io::block_on::block_on;
 use crate::io::read_optional_file;
+use crate::io::waits::AllowedWait;
 use crate::producer::account::LoadPermit;
 use crate::segment::Segment;
 use crate::segment::cursor::{Cursor, Expected, FULL_SCAN_WINDOW, ScanError, ScannedBatch};
@@ -120,7 +121,7 @@ impl Log {
 
     fn finish_audit(&self, audit: &mut IndexAudit) -> Result<bool, ReadError> {
         let segment = audit.segment.clone();
-        let expected = self.state.lock().expected(&segment);
+        let expected = self.settled_state().expected(&segment);
         audit.catch_up(expected, &self.resources).inspect_err(|error| self.on_lookup_error(error))?;
         let rebuilt_sparse = self.verify_sparse_indexes(audit)?;
         self.on_repaired(segment.base_offset..audit.next_offset);
@@ -148,7 +149,7 @@ impl Log {
 
     /// Continues the audit of a segment, or begins one.
     pub(super) fn take_audit(&self, segment: &Arc<Segment>) -> io::Result<Box<IndexAudit>> {
-        let state = self.state.lock();
+        let state = self.settled_state();
         let mut derived = self.derived.lock();
         let generation = derived.generation;
         let is_current =
@@ -201,14 +202,14 @@ impl Log {
         if !self.is_unchanged(&state, audit) || !self.write_staged_for_checkpoint(&mut state)? {
             return Ok(false);
         }
-        audit.catch_up(state.expected(&audit.segment), &self.resources)?;
+        AllowedWait::Rebuild.run(|| audit.catch_up(state.expected(&audit.segment), &self.resources))?;
         if has_passed(audit, &state) {
             return Ok(false);
         }
         let segment = &audit.segment;
         let mut builder = audit.check.builder.clone();
         if Arc::ptr_eq(segment, &state.writer.segment) {
-            block_on(segment.replace_indexes(&builder))?;
+            AllowedWait::Rebuild.run(|| block_on(segment.replace_indexes(&builder)))?;
             state.writer.adopt_indexes(builder);
         } else {
             drop(state);
@@ -236,6 +237,19 @@ impl Log {
         let own = segment.base_offset..state.end_of(segment);
         // Appends wait, so that the active segment's index stays as it is.
         let _appends = Arc::ptr_eq(segment, &state.writer.segment).then_some(state);
+        AllowedWait::Rebuild.run(|| self.correct_txn_index(audit, content, scan, end, own))
+    }
+
+    /// Makes the index of the segment with the offsets `own` agree with a scan up to `end`.
+    fn correct_txn_index(
+        &self,
+        audit: &IndexAudit,
+        content: Vec<u8>,
+        scan: Option<TxnScan>,
+        end: i64,
+        own: Range<i64>,
+    ) -> Result<bool, ReadError> {
+        let segment = &audit.segment;
         let content = if audit.was_sealed { content } else { self.read_index(&segment.txn_index)?.unwrap_or_default() };
         let listed: Vec<_> = txn::decode_all(&content).collect();
         let mut aborted = scan.as_ref().map_or(Vec::new(), |scan| scan.aborted(own.start, &Listed::new(&listed)));
@@ -325,15 +339,13 @@ impl Log {
             return;
         }
         let structure = self.structure.lock();
-        let mut state = self.state.lock();
-        if is_due(&state)
-            && let Err(error) = self.write_all_staged(&mut state).and_then(|()| self.replay_producers(&mut state))
-        {
+        let is_still_due = is_due(&self.state.lock());
+        if is_still_due && let Err(error) = self.replay_producers() {
             tracing::warn!(log = %self.name, %error, "failed to rebuild producer state after a repair; retrying at the next retention check");
-            state.segment_at(intact.start).set_suspect_indexes(true);
+            self.state.lock().segment_at(intact.start).set_suspect_indexes(true);
             return;
         }
-        drop((state, structure));
+        drop(structure);
         // The replay may have met further damage. Producers wait only while the log counts as damaged.
         self.suspect_missed_batches();
     }
@@ -345,16 +357,20 @@ impl Log {
         }
     }
 
-    fn replay_producers(&self, state: &mut State) -> io::Result<()> {
-        let disk = self.resources.disk().as_ref();
-        let permit = &mut LoadPermit::default();
-        let (from, producers) =
-            replay::load_snapshot(disk, &self.dir, state, state.first_base_offset(), state.end, permit)?;
+    fn replay_producers(&self) -> io::Result<()> {
+        let mut state = self.state.lock();
+        self.write_all_staged(&mut state)?;
+        let before = LogFiles::of(&self.resources, &self.dir, &state);
+        drop(state);
+        let mut producers = before.producers(i64::MAX)?;
+        let mut state = self.state.lock();
+        self.write_all_staged(&mut state)?;
+        let now = LogFiles::of(&self.resources, &self.dir, &state);
+        AllowedWait::Rebuild.run(|| now.replay(&mut producers, before.end, i64::MAX, &mut LoadPermit::default()))?;
         // Entries written meanwhile came from the incomplete state.
         state.segments().for_each(|segment| segment.distrust_txns());
-        let previous = std::mem::take(&mut state.producers);
-        state.set_producers(producers, &self.resources);
-        replay::replay(&self.resources, state, from, i64::MAX, permit).inspect_err(|_| state.producers = previous)?;
+        state.writer.segment.trust_txns_from(state.end)?;
+        state.producers = producers;
         state.durable_snapshot = -1;
         Ok(())
     }

@@ -1,7 +1,6 @@
 //! The small files of a partition's directory: `partition.metadata`, `leader-epoch-checkpoint`, producer snapshots.
 
 use std::{
-    collections::BTreeSet,
     io::{self, IoSlice},
     path::{Path, PathBuf},
 };
@@ -84,25 +83,25 @@ pub(super) fn replace_snapshot(disk: &dyn Disk, dir: &Path, offset: i64, content
     replace_file(disk, &snapshot_path(dir, offset), content)
 }
 
-/// Removes the snapshots whose offsets match the predicate. Returns whether there were any.
-pub(super) fn remove_snapshots(
-    disk: &dyn Disk,
-    dir: &Path,
-    snapshots: &mut BTreeSet<i64>,
-    to_remove: impl Fn(i64) -> bool,
-) -> io::Result<bool> {
-    let to_remove: Vec<i64> = snapshots.iter().copied().filter(|offset| to_remove(*offset)).collect();
-    for offset in &to_remove {
-        match disk.remove_file(&snapshot_path(dir, *offset)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            other => other?,
-        }
-        snapshots.remove(offset);
+/// Removes the producer snapshot at `offset`, if it exists.
+pub(super) fn remove_snapshot(disk: &dyn Disk, dir: &Path, offset: i64) -> io::Result<()> {
+    match disk.remove_file(&snapshot_path(dir, offset)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        other => other,
     }
-    Ok(!to_remove.is_empty())
 }
 
 impl Log {
+    /// Removes the snapshots at the selected offsets. The caller holds the structure lock.
+    pub(super) fn remove_snapshots(&self, select: impl Fn(i64) -> bool) -> io::Result<()> {
+        let selected: Vec<i64> = self.state.lock().snapshots.iter().copied().filter(|offset| select(*offset)).collect();
+        for offset in selected {
+            remove_snapshot(self.resources.disk().as_ref(), &self.dir, offset)?;
+            self.state.lock().snapshots.remove(&offset);
+        }
+        Ok(())
+    }
+
     /// Writes the producer snapshot at `offset`, leaving the sync to a later checkpoint. An existing snapshot at that
     /// offset is equivalent and is kept.
     pub(super) fn write_snapshot(&self, offset: i64, producers: &ProducerState) -> io::Result<()> {

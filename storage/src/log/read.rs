@@ -106,5 +106,10 @@ fn check_range(state: &State, first_offset: i64, offset: i64) -> Result<(), Read
 }
 
 fn read_target(state: &State, segment: Arc<Segment>) -> ReadTarget {
-    ReadTarget { view: state.active_view(&segment), expected: state.expected(&segment), segment }
+    ReadTarget {
+        view: state.active_view(&segment),
+        expected: state.expected(&segment),
+        truncated_at: state.truncated_at,
+        segment,
+    }
 }

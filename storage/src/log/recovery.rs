@@ -198,8 +198,8 @@ impl Loader<'_> {
             let is_unreadable = cursor.is_unreadable();
             cursor.rewind(position, floor);
             // Zeros can be padding only past the checkpointed data.
-            writer.padded = floor >= trust.below && block_on(cursor.is_at_padding(BLOCK))?;
-            if writer.padded {
+            if floor >= trust.below && block_on(cursor.is_at_padding(BLOCK))? {
+                writer.segment.set_padded(true);
                 break;
             }
             let path = writer.segment.log.path();
@@ -456,11 +456,12 @@ pub(super) fn recover(
         if scanned.outcome.truncated && next_base.is_some_and(|at| inventory.anchors.confirms_end(scanned.end, at)) {
             // The journal has restored every batch. The rest is padding whose write was torn and whose trim was lost.
             scanned.outcome = ScanOutcome::default();
-            scanned.writer.padded = true;
+            scanned.writer.segment.set_padded(true);
         }
         let is_short = |end| scanned.outcome.truncated || inventory.anchors.lacks_batches(scanned.end, end);
         if next_base.is_some_and(|end| scanned.end < end && end <= trust.synced && is_short(end)) {
-            scanned.outcome = ScanOutcome { corrupt_tail: !scanned.writer.padded, ..ScanOutcome::default() };
+            let corrupt_tail = !scanned.writer.segment.is_padded();
+            scanned.outcome = ScanOutcome { corrupt_tail, ..ScanOutcome::default() };
             scanned.writer.segment.condition.lock().is_suspect = true;
         }
         if let Some(error) = &scanned.outcome.unreadable_tail {
@@ -518,7 +519,7 @@ struct RecoveredParts {
 impl RecoveredParts {
     fn seal(&mut self, scanned: Scanned) -> Result<(), OpenError> {
         let mut writer = scanned.writer;
-        writer.trim()?;
+        writer.segment.trim()?;
         writer.seal()?;
         if scanned.outcome.corrupt_tail {
             // Keep the corrupt bytes in range, so that readers get an error instead of silently skipping them.
@@ -548,7 +549,7 @@ fn recover_log_end(
     let file = segment.log.get()?;
     let size = last.writer.size();
     // Zero padding in the last block can stay, because the next write starts there.
-    let longer = !last.writer.padded && file.len()? != size;
+    let longer = !segment.is_padded() && file.len()? != size;
     if longer {
         if loader.has_batch_after(file.clone(), segment.base_offset, size, last.end)? {
             loader.note_loss(&mut parts.loss, Loss::default())?;

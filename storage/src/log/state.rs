@@ -15,10 +15,10 @@ use crate::commit::journal::StagedWrite;
 use crate::config::{Durability, LogConfig};
 use crate::io::DiskFile;
 use crate::producer::state::ProducerState;
+use crate::segment::Segment;
 use crate::segment::cursor::Expected;
 use crate::segment::reader::View;
 use crate::segment::writer::SegmentWriter;
-use crate::segment::{IndexSummary, Segment};
 
 /// A file with changes that no completed sync covers.
 #[derive(Debug)]
@@ -84,6 +84,10 @@ pub(super) struct State {
     pub(super) changes: u64,
     /// [`State::changes`] at the last truncation. A sync that started earlier is ignored.
     pub(super) truncated_at: u64,
+    /// A truncation is changing the files, while this state still describes the log before it.
+    pub(super) is_truncating: bool,
+    /// No batch from this offset on belongs to a transaction.
+    pub(super) transactions_end: i64,
     pub(super) unsynced: Vec<Unsynced>,
     /// The active segment must be synced before new data is acknowledged.
     pub(super) needs_startup_sync: bool,
@@ -98,7 +102,7 @@ pub(super) struct State {
     pub(super) notify_pending: bool,
     /// Group commit should sync the written data, even though no append waits for it.
     pub(super) sync_requested: bool,
-    /// Segments sealed since the last checkpoint: their indexes are not synced.
+    /// Segments sealed since the last checkpoint: their indexes are not synced, and they may still have padding.
     pub(super) uncheckpointed: Vec<Arc<Segment>>,
     /// Bytes appended since the last checkpoint.
     pub(super) uncheckpointed_bytes: u64,
@@ -170,7 +174,7 @@ impl State {
     /// be rebuilt.
     pub(super) fn active_view(&self, segment: &Arc<Segment>) -> Option<View> {
         if Arc::ptr_eq(segment, &self.writer.segment) {
-            return Some(self.writer_view());
+            return Some(self.writer.view());
         }
         self.staging.has_data_for(segment).then(|| View {
             segment: segment.clone(),
@@ -180,21 +184,6 @@ impl State {
             pending_times: Vec::new(),
             sealed: false,
         })
-    }
-
-    /// Returns a view of the active segment.
-    pub(super) fn writer_view(&self) -> View {
-        let (offset_entries, time_entries) = self.writer.written();
-        let (max_timestamp, max_timestamp_offset) = self.writer.max_timestamp();
-        let (offsets, times) = self.writer.readable();
-        View {
-            segment: self.writer.segment.clone(),
-            end: self.writer.segment.size(),
-            summary: IndexSummary { offset_entries, time_entries, max_timestamp, max_timestamp_offset },
-            pending_offsets: offsets.to_vec(),
-            pending_times: times.to_vec(),
-            sealed: false,
-        }
     }
 
     /// Returns the leader epochs from the log start offset on. The stored epochs may start earlier.

@@ -383,6 +383,23 @@ impl ProducerState {
         aborted
     }
 
+    /// Forgets the batches from `end` on, none of which may belong to a transaction. Returns false, and changes
+    /// nothing, if only a replay can tell a producer's last batch before them.
+    ///
+    /// Fewer batches remain to detect duplicates. But the producer had the responses for the older ones when it sent
+    /// those that are now forgotten.
+    pub(crate) fn rewind(&mut self, end: i64) -> bool {
+        let is_removed = |batch: &BatchMetadata| batch.last_offset >= end;
+        if self.missed_from.is_some() || self.iter().any(|(_, it)| it.batches.first().is_some_and(is_removed)) {
+            return false;
+        }
+        for producer in self.producers.values_mut().filter(|it| it.batches.last().is_some_and(is_removed)) {
+            let batches = std::mem::replace(&mut producer.batches, RecentBatches::EMPTY);
+            batches.iter().filter(|batch| !is_removed(batch)).for_each(|batch| producer.push(*batch));
+        }
+        true
+    }
+
     /// Returns the first offset of the earliest transaction that is open or whose marker is not below the high
     /// watermark.
     pub(crate) fn first_unstable_offset(&mut self, high_watermark: i64) -> Option<i64> {

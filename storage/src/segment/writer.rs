@@ -15,6 +15,7 @@ use goatq_protocol::record::{Batch, BatchHeader};
 use super::index::Entry;
 use super::index::offset::OffsetEntry;
 use super::index::time::TimeEntry;
+use super::reader::View;
 use super::{IndexSummary, Segment, relative, unindexed::header_timestamp};
 use crate::cache::files::FileSlot;
 use crate::config::LogConfig;
@@ -152,8 +153,6 @@ pub(crate) struct SegmentWriter {
     pub(crate) created_ms: i64,
     /// Maximum timestamp of the first batch, from which the segment's age is measured.
     pub(crate) first_timestamp: Option<i64>,
-    /// The file may have zero padding after its batches.
-    pub(crate) padded: bool,
     builder: IndexBuilder,
     /// Bytes of all batches, written or staged.
     size: u64,
@@ -166,16 +165,7 @@ impl SegmentWriter {
     pub(crate) fn new(segment: Arc<Segment>, builder: IndexBuilder, written: (u64, u64), created_ms: i64) -> Self {
         let (offsets_written, times_written) = written;
         let size = segment.size();
-        SegmentWriter {
-            segment,
-            created_ms,
-            first_timestamp: None,
-            padded: false,
-            builder,
-            size,
-            offsets_written,
-            times_written,
-        }
+        SegmentWriter { segment, created_ms, first_timestamp: None, builder, size, offsets_written, times_written }
     }
 
     /// See [`IndexBuilder::end_times`].
@@ -193,16 +183,6 @@ impl SegmentWriter {
     /// Returns the size of all batches, including staged ones.
     pub(crate) fn size(&self) -> u64 {
         self.size
-    }
-
-    /// Returns the maximum timestamp so far and the last offset of the first batch that has it.
-    pub(crate) fn max_timestamp(&self) -> (i64, i64) {
-        self.builder.max_timestamp()
-    }
-
-    /// Returns the number of entries in the offset index file and the time index file.
-    pub(crate) fn written(&self) -> (u64, u64) {
-        (self.offsets_written, self.times_written)
     }
 
     /// Returns the number of offset index entries, written or buffered.
@@ -284,23 +264,25 @@ impl SegmentWriter {
         (offset_count, times.partition_point(|time| time.relative_offset <= last))
     }
 
-    /// Returns the buffered entries that point to batches in the file.
-    pub(crate) fn readable(&self) -> (&[OffsetEntry], &[TimeEntry]) {
-        let (offsets, times) = self.pending();
+    /// Returns a view of the batches that are in the file.
+    pub(crate) fn view(&self) -> View {
         let (offset_count, time_count) = self.written_entries();
-        (&offsets[..offset_count], &times[..time_count])
+        View {
+            segment: self.segment.clone(),
+            end: self.segment.size(),
+            summary: self.summary(),
+            pending_offsets: self.builder.offsets[..offset_count].to_vec(),
+            pending_times: self.builder.times[..time_count].to_vec(),
+            sealed: false,
+        }
     }
 
-    /// Trims the zero padding. Returns whether the file changed and needs a sync.
-    pub(crate) fn trim(&mut self) -> io::Result<bool> {
-        let trimmed = self.padded && self.segment.trim(&*self.segment.log.get()?)?;
-        self.padded = false;
-        Ok(trimmed)
-    }
-
-    /// Returns whether the file may end with zero padding.
-    pub(crate) fn is_padded(&self) -> bool {
-        self.padded
+    fn summary(&self) -> IndexSummary {
+        IndexSummary {
+            offset_entries: self.offsets_written,
+            time_entries: self.times_written,
+            ..self.builder.summary()
+        }
     }
 
     /// Seals the segment by completing its indexes.
@@ -310,13 +292,7 @@ impl SegmentWriter {
         let times = self.builder.times.len();
         write_entries(&self.segment.offset_index, &mut self.offsets_written, &mut self.builder.offsets, offsets)?;
         write_entries(&self.segment.time_index, &mut self.times_written, &mut self.builder.times, times)?;
-        let (max_timestamp, max_timestamp_offset) = self.max_timestamp();
-        self.segment.set_summary(Some(IndexSummary {
-            offset_entries: self.offsets_written,
-            time_entries: self.times_written,
-            max_timestamp,
-            max_timestamp_offset,
-        }));
+        self.segment.set_summary(Some(self.summary()));
         self.segment.condition.lock().is_reopened = false;
         Ok(())
     }

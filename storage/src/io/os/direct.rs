@@ -7,6 +7,7 @@ use parking_lot::{Condvar, Mutex};
 use rustix::{fs::OFlags, io::Errno};
 
 use super::{DirectRead, DirectWrite, Driver, MAX_IO_BYTES, OpenFile, OsDisk, SyncKind, options, retry, sync_file};
+use crate::io::waits::assert_may_wait;
 use crate::io::{AlignedBuffer, DirectFile, DirectMode, IoFuture, OpenMode};
 
 /// A write that takes longer than this is considered hung.
@@ -110,6 +111,7 @@ impl<D: Driver> DirectFile for OsDirect<D> {
     }
 
     fn wait_until_idle(&self) -> io::Result<()> {
+        assert_may_wait();
         while *self.writes.count.lock() > 0 {
             let Some(completed) = self.driver.complete_own(WRITE_TIMEOUT) else { break };
             completed?;

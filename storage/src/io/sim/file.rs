@@ -16,6 +16,7 @@ use super::{
     operation::SimOp,
     sparse::CHUNK,
 };
+use crate::io::waits::assert_may_wait;
 use crate::io::{AlignedBuffer, DiskFile, IoFuture, direct::ALIGNMENT};
 
 /// An open file of a [`SimDisk`].
@@ -109,6 +110,7 @@ impl DiskFile for SimFile {
     }
 
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+        assert_may_wait();
         self.read_now(buffer, offset)
     }
 
@@ -184,12 +186,14 @@ impl DiskFile for SimFile {
     }
 
     fn sync_now(&self) -> io::Result<()> {
+        assert_may_wait();
         self.node.lock().dirty_bytes = 0;
         let upto = self.node.lock().changes();
         self.finish_sync(upto)
     }
 
     fn truncate(&self, len: u64) -> io::Result<()> {
+        assert_may_wait();
         self.writable()?;
         let mut state = self.disk.state()?;
         let mut node = self.node.lock();
@@ -200,6 +204,7 @@ impl DiskFile for SimFile {
     }
 
     fn preallocate(&self, len: u64) -> io::Result<()> {
+        assert_may_wait();
         self.writable()?;
         let mut state = self.disk.state()?;
         let mut node = self.node.lock();
@@ -270,6 +275,7 @@ impl DiskFile for SimDir {
         Box::pin(SimOp::new(self.disk.clone(), move || node.lock().changes(), move |upto| dir.finish_sync(upto)))
     }
     fn sync_now(&self) -> io::Result<()> {
+        assert_may_wait();
         let upto = self.node.lock().changes();
         self.finish_sync(upto)
     }

@@ -20,7 +20,7 @@ use crate::error::{LogError, ReadError};
 use crate::io::block_on::block_on;
 use crate::io::is_resource_exhausted;
 use crate::log::state::State;
-use crate::log::{AbortedTxn, Cleanable, CompactOptions, Compacted, Log, files};
+use crate::log::{AbortedTxn, Cleanable, CompactOptions, Compacted, Log};
 use crate::segment::cursor::{Cursor, HEADER_WINDOW, ScanError};
 use crate::segment::format::Suffix;
 use crate::segment::unindexed::header_timestamp;
@@ -90,7 +90,7 @@ impl Log {
     }
 
     fn has_all_records_below(&self, end: i64) -> Result<bool, ScanError> {
-        let mut state = self.state.lock();
+        let mut state = self.settled_state();
         self.write_all_staged(&mut state)?;
         let mut next = state.start;
         let segments: Vec<Arc<Segment>> = state.segments().filter(|it| it.base_offset < end).cloned().collect();
@@ -118,7 +118,7 @@ impl Log {
     /// transaction, and that are older than `min.compaction.lag.ms`.
     fn parts(&self, config: &LogConfig, now_ms: i64, high_watermark: i64) -> Result<CleanableSegments, LogError> {
         let (sealed, bound, first_dirty, truncated_at) = {
-            let mut state = self.state.lock();
+            let mut state = self.settled_state();
             self.check_writable(&state)?;
             let stable = state.producers.first_unstable_offset(high_watermark).unwrap_or(i64::MAX);
             let bound = high_watermark.min(stable);
@@ -212,7 +212,7 @@ impl Log {
         };
         match self.compact_parts(&config, parts, &mut cleaner, map_bytes, seed) {
             Ok(Some(first_dirty)) => {
-                let mut state = self.state.lock();
+                let mut state = self.settled_state();
                 if state.truncated_at == truncated_at {
                     state.first_dirty = first_dirty.max(state.start);
                     self.wake();
@@ -260,7 +260,7 @@ impl Log {
 
     /// Handles a failed read. Corruption makes the log uncleanable, unless the log was truncated or closed meanwhile.
     fn on_compaction_read_error(&self, error: ReadError, truncated_at: u64) -> Result<LogError, LogError> {
-        let mut state = self.state.lock();
+        let mut state = self.settled_state();
         self.check_writable(&state)?;
         let error = LogError::from(error);
         if let LogError::Damaged(reason) = &error
@@ -397,7 +397,6 @@ impl Log {
             cleaned.remove()?;
             return Ok(false);
         }
-        let disk = self.resources.disk().as_ref();
         let end = group.last().map_or(cleaned.base_offset, |(_, end)| *end);
         let ended = {
             let mut state = self.state.lock();
@@ -410,7 +409,7 @@ impl Log {
         if !self.repairing.is_set() || self.config().cleanup_policy.compact {
             // Producer state that waits for a repair has no later snapshot.
             if self.state.lock().producers.missed_from.is_none() {
-                files::remove_snapshots(disk, &self.dir, &mut self.state.lock().snapshots, |offset| offset < end)?;
+                self.remove_snapshots(|offset| offset < end)?;
             }
         }
         self.purge_pending_at(group.iter().map(|(segment, _)| segment.base_offset))?;
@@ -427,13 +426,14 @@ impl Log {
         self.derived.lock().reset();
         // The tail cache must not serve removed records.
         state.tail.drop_before(end);
-        self.drop_snapshots(&mut state);
         debug_assert!(end <= state.end_of(cleaned), "a rewritten segment does not overlap the next one");
         debug_assert!(
             self.repairing.is_set() || !(0..end).contains(&state.durable_snapshot),
             "a durable snapshot follows compacted records"
         );
         state.debug_check_structure();
+        drop(state);
+        self.drop_snapshots();
         Ok(true)
     }
 

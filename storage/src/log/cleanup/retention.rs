@@ -101,7 +101,7 @@ impl Log {
     /// next [`Self::retain`] deletes the segments below it. The change survives a restart only once the directory has
     /// written its checkpoint.
     pub fn advance_start_offset(&self, offset: i64, high_watermark: i64) -> Result<i64, LogError> {
-        let mut state = self.state.lock();
+        let mut state = self.settled_state();
         self.check_writable(&state)?;
         let limit = high_watermark.min(state.end);
         if offset > limit {
@@ -193,7 +193,7 @@ impl Log {
     }
 
     fn retention_view(&self) -> Result<RetentionView, LogError> {
-        let state = self.state.lock();
+        let state = self.settled_state();
         self.check_writable(&state)?;
         let ends = state.segments().skip(1).map(|segment| segment.base_offset).chain(std::iter::once(state.end));
         Ok(RetentionView {
@@ -202,7 +202,7 @@ impl Log {
             start: state.start,
             end: state.end,
             size: state.size(),
-            active: state.writer_view(),
+            active: state.writer.view(),
             snapshot: state.durable_snapshot,
         })
     }
@@ -252,9 +252,10 @@ impl Log {
         // Use the first segment's base offset, because a crash may reset the log start offset to it.
         state.epochs.truncate_start(first);
         self.schedule_deletion(&mut state, segment.clone(), now_ms);
-        self.drop_snapshots(&mut state);
         state.debug_check_structure();
         self.publish(&state);
+        drop(state);
+        self.drop_snapshots();
         Ok(())
     }
 

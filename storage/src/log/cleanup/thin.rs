@@ -51,7 +51,7 @@ impl Log {
         self.checkpoint_after_writes(options.now_ms)?;
         let bound = options.high_watermark.min(self.recovery_point());
         let (mut group, stable, truncated_at) = {
-            let mut state = self.state.lock();
+            let mut state = self.settled_state();
             self.check_writable(&state)?;
             let stable = state.producers.first_unstable_offset(bound).unwrap_or(i64::MAX);
             (sealed_with_ends(&state), stable, state.truncated_at)

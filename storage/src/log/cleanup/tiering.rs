@@ -41,7 +41,7 @@ impl Log {
         let mut next = self.log_start_offset().min(offset);
         let mut producers = ProducerState::default();
         // An earlier snapshot misses the batches that were deleted since.
-        let snapshots: Vec<i64> = self.state.lock().snapshots.range(next..=offset).rev().copied().collect();
+        let snapshots: Vec<i64> = self.settled_state().snapshots.range(next..=offset).rev().copied().collect();
         for at in snapshots {
             if let Some(found) =
                 files::read_snapshot(self.resources.disk().as_ref(), &self.dir, at, &mut LoadPermit::default())?

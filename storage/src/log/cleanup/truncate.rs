@@ -2,6 +2,9 @@
 //!
 //! A truncation is durable before the next append. Otherwise a crash could resurrect an old batch after the new ones,
 //! complete, with a valid CRC and a plausible offset.
+//!
+//! The files change without the log's lock, and the state follows in one step. Until then the getters and the tail
+//! cache show the old log, and whatever needs its files waits.
 
 use std::io;
 use std::sync::Arc;
@@ -10,13 +13,15 @@ use std::sync::atomic::Ordering;
 use crate::cache::tail::Tail;
 use crate::error::{LogError, OpenError, ReadError};
 use crate::io::block_on::block_on;
+use crate::io::waits::BriefGuard;
 use crate::io::{is_resource_exhausted, unless_exhausted};
+use crate::log::epochs::Epochs;
+use crate::log::recovery::Trust;
 use crate::log::recovery::open::Loader;
+use crate::log::recovery::replay::LogFiles;
 use crate::log::recovery::restart::Restart;
-use crate::log::recovery::{Trust, replay};
 use crate::log::state::State;
 use crate::log::{Log, OpenOptions, files};
-use crate::producer::account::LoadPermit;
 use crate::producer::snapshot;
 use crate::producer::state::ProducerState;
 use crate::segment::Segment;
@@ -39,7 +44,42 @@ struct TruncationPoint {
     floor: Option<i64>,
 }
 
+/// Keeps [`State::is_truncating`] set. Its owner holds the structure lock.
+struct Truncating<'a>(&'a Log);
+
+impl Drop for Truncating<'_> {
+    fn drop(&mut self) {
+        self.0.state.lock().is_truncating = false;
+        self.0.write_done_async.notify_waiters();
+    }
+}
+
 impl Log {
+    /// Locks the state once it agrees with the files. Blocks during a truncation.
+    pub(in crate::log) fn settled_state(&self) -> BriefGuard<'_, State> {
+        let state = self.state.lock();
+        if !state.is_truncating {
+            return state;
+        }
+        drop(state);
+        let _structure = self.structure.lock();
+        self.state.lock()
+    }
+
+    /// Waits until the state agrees with the files, and returns [`State::truncated_at`].
+    pub(in crate::log) async fn wait_for_truncation(&self) -> u64 {
+        loop {
+            let ended = {
+                let state = self.state.lock();
+                if !state.is_truncating {
+                    return state.truncated_at;
+                }
+                self.write_done_async.notified()
+            };
+            ended.await;
+        }
+    }
+
     /// Removes everything from `offset` on. The log then ends at `offset`, or at the start of the batch that contained
     /// it. If that batch starts below the log start offset, the log becomes empty at its start offset. If `offset`
     /// itself is below the log start offset, this acts like [`Self::truncate_fully_and_start_at`]. Durable on return.
@@ -51,7 +91,7 @@ impl Log {
             self.check_writable(&state)?;
             self.write_all_staged(&mut state)?;
             let segment = state.segment_at(offset);
-            let view = Arc::ptr_eq(&segment, &state.writer.segment).then(|| state.writer_view());
+            let view = Arc::ptr_eq(&segment, &state.writer.segment).then(|| state.writer.view());
             (state.start, state.end, state.recovery_point, segment, view)
         };
         if offset >= end {
@@ -74,23 +114,21 @@ impl Log {
             self.lower_recovery_point(self.gap_before(point, &segment, view).unwrap_or(point.offset))?;
         }
         self.truncate_epoch_file(point.offset)?;
-        let mut state = self.state.lock();
-        self.write_all_staged(&mut state)?;
-        self.invalidate_journal_for_truncation(&mut state)?;
-        let result = self.truncate_at(&mut state, point, &mut truncation).and_then(|()| {
+        let truncating = self.begin_truncation()?;
+        let result = self.truncate_at(point, &mut truncation).and_then(|end| {
             // If offsets have gaps, the previous batch may end even lower.
-            self.checkpoints.lower_recovery_point(&self.name, state.end)?;
-            unless_exhausted(self.checkpoints.lower_first_dirty(&self.name, state.end))?;
-            if state.end < start {
-                self.restart_locked(&mut state, start, ProducerState::default()).map_err(io::Error::other)?;
+            self.checkpoints.lower_recovery_point(&self.name, end)?;
+            unless_exhausted(self.checkpoints.lower_first_dirty(&self.name, end))?;
+            if end < start {
+                self.restart(start, ProducerState::default()).map_err(io::Error::other)?;
             }
-            state.debug_check_structure();
+            self.state.lock().debug_check_structure();
             Ok(())
         });
-        self.publish(&state);
-        drop(state);
+        let result = result.map_err(|error| LogError::Io(self.poison("truncation", error)));
+        drop(truncating);
         self.publish_damage(point.segment);
-        result.map_err(|error| LogError::Io(self.poison("truncation", error)))
+        result
     }
 
     /// Returns the size of the batches that a truncation to `offset` would remove. Blocks.
@@ -100,7 +138,7 @@ impl Log {
         self.check_writable(&state)?;
         self.write_all_staged(&mut state)?;
         let segment = state.segment_at(offset);
-        let view = Arc::ptr_eq(&segment, &state.writer.segment).then(|| state.writer_view());
+        let view = Arc::ptr_eq(&segment, &state.writer.segment).then(|| state.writer.view());
         let bytes: u64 = state.segments().filter(|it| it.base_offset >= segment.base_offset).map(|it| it.size()).sum();
         drop(state);
         Ok(bytes.saturating_sub(self.truncation_point(&segment, view, offset)?.position))
@@ -131,25 +169,23 @@ impl Log {
 
     fn restart_at(&self, offset: i64, producers: ProducerState) -> Result<(), LogError> {
         self.lower_recovery_point(offset)?;
-        let mut state = self.state.lock();
-        self.write_all_staged(&mut state)?;
-        self.invalidate_journal_for_truncation(&mut state)?;
-        self.restart_locked(&mut state, offset, producers)
+        let _truncating = self.begin_truncation()?;
+        self.restart(offset, producers)
     }
 
-    /// The caller has lowered the recovery point and invalidated the journal's entries.
-    fn restart_locked(&self, state: &mut State, offset: i64, producers: ProducerState) -> Result<(), LogError> {
+    /// The caller has lowered the recovery point and begun a truncation.
+    fn restart(&self, offset: i64, producers: ProducerState) -> Result<(), LogError> {
         let disk = self.resources.disk().as_ref();
         let restart = Restart { disk, dir: &self.dir, offset, has_producers: producers.len() > 0 };
-        if let Err(error) = restart.begin(&snapshot::encode(&producers)).and_then(|()| self.clear_epochs(state)) {
+        if let Err(error) = restart.begin(&snapshot::encode(&producers)).and_then(|()| self.clear_epoch_file()) {
             let error = self.on_preparation_error(error);
             restart.cancel().map_err(|error| self.poison("truncation", error))?;
             return Err(error);
         }
-        let removed = self.remove_all(state, offset, producers);
-        self.publish(state);
+        let removed = self.remove_all(offset, producers);
         let restarted = removed.and_then(|()| restart.finish(&*self.checkpoints, &self.name));
         restarted.map_err(|error| self.poison("truncation", error))?;
+        let mut state = self.state.lock();
         if restart.has_producers {
             state.snapshots.insert(offset);
         }
@@ -166,11 +202,19 @@ impl Log {
         self.checkpoints.lower_recovery_point(&self.name, offset)
     }
 
-    /// Invalidates the log's journal entries, after syncing its files. Nothing has been
-    /// truncated yet, so a full disk only fails the truncation, not the directory.
-    fn invalidate_journal_for_truncation(&self, state: &mut State) -> Result<(), LogError> {
-        let ended = self.end_history(state)?;
-        self.detach_from_journal(&ended).map_err(|error| self.on_preparation_error(error))
+    /// Stops appends, syncs the log's files and invalidates its journal entries. Nothing has been truncated yet, so a
+    /// full disk only fails the truncation, not the directory.
+    fn begin_truncation(&self) -> Result<Truncating<'_>, LogError> {
+        let mut state = self.state.lock();
+        self.write_all_staged(&mut state)?;
+        // Otherwise the batches of these entries would be read again.
+        state.writer.write_indexes_unless_full().map_err(|error| self.on_preparation_error(error))?;
+        let ended = self.end_history(&mut state)?;
+        state.is_truncating = true;
+        drop(state);
+        let truncating = Truncating(self);
+        self.detach_from_journal(&ended).map_err(|error| self.on_preparation_error(error))?;
+        Ok(truncating)
     }
 
     /// Removes the epochs from offset `from` on from the leader epoch file. Recovery trusts the file, so it must never
@@ -192,13 +236,9 @@ impl Log {
     }
 
     /// Empties the leader epoch file, which must precede [`Self::remove_all`].
-    fn clear_epochs(&self, state: &mut State) -> io::Result<()> {
-        let mut epochs = state.epochs.clone();
-        epochs.truncate_end(i64::MIN);
-        state.epochs_on_disk = None;
-        files::write_epochs(self.resources.disk().as_ref(), &self.dir, &epochs)?;
-        state.epochs = epochs;
-        Ok(())
+    fn clear_epoch_file(&self) -> io::Result<()> {
+        self.state.lock().epochs_on_disk = None;
+        files::write_epochs(self.resources.disk().as_ref(), &self.dir, &Epochs::default())
     }
 
     /// Poisons the directory, unless it only ran out of space or descriptors before any record was removed.
@@ -206,61 +246,73 @@ impl Log {
         LogError::Io(if is_resource_exhausted(&error) { error } else { self.poison("truncation", error) })
     }
 
-    fn remove_all(&self, state: &mut State, offset: i64, producers: ProducerState) -> io::Result<()> {
-        self.delete_segments_from(state, i64::MIN)?;
+    fn remove_all(&self, offset: i64, producers: ProducerState) -> io::Result<()> {
+        let mut segments = self.state.lock().segments().cloned().collect();
+        self.delete_segments_from(&mut segments, i64::MIN)?;
+        let writer = self.new_segment(offset)?;
+        self.remove_snapshots(|_| true)?;
+        self.resources.disk().sync_dir(&self.dir)?;
+        let mut state = self.state.lock();
         self.restarts.fetch_add(1, Ordering::AcqRel);
-        state.writer = self.new_segment(state, offset)?;
+        state.sealed.clear();
+        state.epochs = Epochs::default();
         (state.start, state.first_dirty) = (offset, offset);
         state.set_producers(producers, &self.resources);
-        files::remove_snapshots(self.resources.disk().as_ref(), &self.dir, &mut state.snapshots, |_| true)?;
-        state.unsynced.clear();
-        self.finish_truncation(state, offset)
+        self.finish_truncation(&mut state, writer, offset);
+        Ok(())
     }
 
-    fn truncate_at(
-        &self,
-        state: &mut State,
-        point: TruncationPoint,
-        truncation: &mut Truncation<'_>,
-    ) -> io::Result<()> {
+    /// Returns the new log end offset.
+    fn truncate_at(&self, point: TruncationPoint, truncation: &mut Truncation<'_>) -> io::Result<i64> {
+        let state = self.state.lock();
         debug_assert!(state.recovery_point <= point.offset, "the recovery point is lowered before a truncation");
-        // Sync the data that is kept, so that only the truncation itself remains to be synced.
-        for unsynced in std::mem::take(&mut state.unsynced) {
-            unsynced.file.sync_now()?;
-        }
-        // Keep the first segment even if it becomes empty, because it marks the start of the log.
+        let mut kept = LogFiles::of(&self.resources, &self.dir, &state);
+        let unsynced = Vec::from_iter(state.unsynced.iter().map(|unsynced| unsynced.file.clone()));
         let first = state.first_base_offset();
+        let transactions_end = state.transactions_end;
+        drop(state);
+        // Sync the data that is kept, so that only the truncation itself remains to be synced.
+        unsynced.into_iter().try_for_each(|file| file.sync_now())?;
+        // Keep the first segment even if it becomes empty, because it marks the start of the log.
         let delete_from = if first == point.offset { point.offset.saturating_add(1) } else { point.offset };
-        self.delete_segments_from(state, delete_from)?;
-        let last_kept = state.segments().filter(|segment| segment.base_offset < delete_from).last().cloned();
-        let (mut writer, mut end) = match last_kept {
+        self.delete_segments_from(&mut kept.segments, delete_from)?;
+        let (mut writer, mut end) = match kept.segments.pop() {
             Some(segment) if segment.base_offset == point.segment => {
                 truncation.detach_exposed_file()?;
-                self.truncate_segment(state, &segment, point.position)?
+                self.truncate_segment(&segment, point.position)?
             }
-            Some(segment) => self.truncate_segment(state, &segment, segment.size())?,
-            None => (self.new_segment(state, point.offset)?, point.offset),
+            Some(segment) => self.truncate_segment(&segment, segment.size())?,
+            None => (self.new_segment(point.offset)?, point.offset),
         };
+        let last = writer.segment.clone();
         // The replica has acknowledged the offsets below the point. Damaged ones stay as a hole, for a repair.
-        let is_suspect = !writer.segment.condition.lock().is_sound();
-        if state.anchors.lacks_batches(end, point.offset) && (is_suspect || point.offset == point.segment) {
+        let is_suspect = !last.condition.lock().is_sound();
+        let has_hole = kept.anchors.lacks_batches(end, point.offset) && (is_suspect || point.offset == point.segment);
+        if has_hole {
             writer.seal()?;
-            writer.segment.condition.lock().is_suspect = true;
-            state.uncheckpointed.push(writer.segment.clone());
-            state.sealed.insert(writer.segment.base_offset, writer.segment);
-            (writer, end) = (self.new_segment(state, point.offset)?, point.offset);
+            last.condition.lock().is_suspect = true;
+            kept.segments.push(last.clone());
+            (writer, end) = (self.new_segment(point.offset)?, point.offset);
         }
-        state.sealed.remove(&writer.segment.base_offset);
-        state.writer = writer;
-        state.epochs.truncate_end(end);
-        let disk = self.resources.disk().as_ref();
-        files::remove_snapshots(disk, &self.dir, &mut state.snapshots, |snapshot| snapshot > end)?;
-        state.end = end;
-        let first = state.first_base_offset();
-        let (from, producers) = replay::load_snapshot(disk, &self.dir, state, first, end, &mut LoadPermit::default())?;
-        state.set_producers(producers, &self.resources);
-        replay::replay(&self.resources, state, from, end, &mut LoadPermit::default())?;
-        self.finish_truncation(state, end)
+        kept.segments.push(writer.segment.clone());
+        kept.active = writer.view();
+        kept.end = end;
+        self.remove_snapshots(|snapshot| snapshot > end)?;
+        let is_rewound = transactions_end <= end && self.state.lock().producers.rewind(end);
+        let replayed = if is_rewound { None } else { Some(kept.producers(end)?) };
+        writer.segment.trust_txns_from(end)?;
+        self.resources.disk().sync_dir(&self.dir)?;
+        let mut state = self.state.lock();
+        state.sealed.retain(|base, _| *base < last.base_offset);
+        if has_hole {
+            state.uncheckpointed.push(last.clone());
+            state.sealed.insert(last.base_offset, last);
+        }
+        if let Some(producers) = replayed {
+            state.producers = producers;
+        }
+        self.finish_truncation(&mut state, writer, end);
+        Ok(end)
     }
 
     /// Returns the start of the batch that contains `offset`, or of the first batch after it.
@@ -306,31 +358,24 @@ impl Log {
 
     /// Deletes the segments that start at or after `offset`, newest first so that a crash leaves no gap. Their files
     /// are removed immediately, because truncated data must not be read.
-    fn delete_segments_from(&self, state: &mut State, offset: i64) -> io::Result<()> {
-        debug_assert!(state.staging.is_idle(), "no staged write can land after a truncation");
-        let segments: Vec<Arc<Segment>> = state.segments().cloned().collect();
-        let disk = self.resources.disk();
-        for segment in segments.iter().rev().filter(|segment| segment.base_offset >= offset) {
+    fn delete_segments_from(&self, segments: &mut Vec<Arc<Segment>>, offset: i64) -> io::Result<()> {
+        while let Some(segment) = segments.pop_if(|segment| segment.base_offset >= offset) {
             segment.rename_deleted(&self.dir)?;
-            disk.sync_dir(&self.dir)?;
+            self.resources.disk().sync_dir(&self.dir)?;
             segment.remove()?;
-            state.sealed.remove(&segment.base_offset);
-            state.uncheckpointed.retain(|other| !Arc::ptr_eq(other, segment));
         }
         Ok(())
     }
 
     /// Truncates a segment, which becomes the active segment.
-    fn truncate_segment(
-        &self,
-        state: &State,
-        segment: &Arc<Segment>,
-        position: u64,
-    ) -> io::Result<(SegmentWriter, i64)> {
+    fn truncate_segment(&self, segment: &Arc<Segment>, position: u64) -> io::Result<(SegmentWriter, i64)> {
+        let config = self.config();
+        let now_ms = self.state.lock().writer.created_ms;
+        let mut epochs = self.state.lock().epochs.clone();
         let file = segment.log.get_or_create()?;
         segment.condition.lock().on_truncated(position);
         file.truncate(position)?;
-        segment.reserve(&state.config)?;
+        segment.reserve(&config)?;
         file.sync_now()?;
         segment.close();
         // Only the closed handle had the bytes of a deleted file. The scan then finds a hole.
@@ -341,18 +386,19 @@ impl Log {
         segment.set_summary(None);
         *segment.unindexed.lock() = Default::default();
         segment.set_size(position);
+        segment.set_padded(false);
         let options = OpenOptions {
             dir: self.dir.clone(),
             topic_id: None,
-            config: state.config.as_ref().clone(),
+            config: config.as_ref().clone(),
             clean: true,
             recovery_point: None,
-            log_start_offset: state.start,
+            log_start_offset: self.log_start_offset(),
             first_dirty_offset: 0,
         };
-        let loader = Loader { resources: &self.resources, options: &options, now_ms: state.writer.created_ms };
+        let loader = Loader { resources: &self.resources, options: &options, now_ms };
         let trust = Trust { below: i64::MAX, truncate_from: i64::MAX, synced: 0, batch_end: None };
-        let scanned = loader.scan(segment.clone(), trust, &mut state.epochs.clone());
+        let scanned = loader.scan(segment.clone(), trust, &mut epochs);
         let mut scanned = scanned.map_err(|error| match error {
             OpenError::Io(error) => error,
             other => io::Error::other(other),
@@ -364,20 +410,26 @@ impl Log {
         Ok((scanned.writer, scanned.end))
     }
 
-    fn new_segment(&self, state: &State, base_offset: i64) -> io::Result<SegmentWriter> {
+    fn new_segment(&self, base_offset: i64) -> io::Result<SegmentWriter> {
+        let config = self.config();
         let segment = Segment::new(&self.resources.files, &self.dir, base_offset, 0, Suffix::None);
         segment.set_verified_txns(&[]);
         let file = segment.log.get_or_create()?;
         file.truncate(0)?;
-        segment.reserve(&state.config)?;
+        segment.reserve(&config)?;
         file.sync_now()?;
-        let builder = IndexBuilder::new(base_offset, state.config.index_interval_bytes);
-        Ok(SegmentWriter::new(Arc::new(segment), builder, (0, 0), state.writer.created_ms))
+        let builder = IndexBuilder::new(base_offset, config.index_interval_bytes);
+        Ok(SegmentWriter::new(Arc::new(segment), builder, (0, 0), self.state.lock().writer.created_ms))
     }
 
     /// Resets the state after a truncation: the log ends at `end` and is fully synced.
-    fn finish_truncation(&self, state: &mut State, end: i64) -> io::Result<()> {
-        self.resources.disk().sync_dir(&self.dir)?;
+    fn finish_truncation(&self, state: &mut State, writer: SegmentWriter, end: i64) {
+        debug_assert!(state.staging.is_idle(), "no staged write can land after a truncation");
+        state.writer = writer;
+        state.uncheckpointed.retain(|segment| state.sealed.contains_key(&segment.base_offset));
+        state.unsynced.clear();
+        state.epochs.truncate_end(end);
+        state.transactions_end = state.transactions_end.min(end);
         self.derived.lock().reset();
         state.tail = Tail::default();
         state.staging.clear();
@@ -390,6 +442,6 @@ impl Log {
         }
         state.first_dirty = state.first_dirty.min(end);
         (state.unsynced_since_ms, state.flushing) = (None, false);
-        Ok(())
+        self.publish(state);
     }
 }

@@ -126,7 +126,7 @@ impl Log {
     /// Updates a segment's condition, and returns whether it is intact.
     pub(super) fn inspect_segment(&self, segment: &Arc<Segment>) -> io::Result<bool> {
         let (size, expected, truncated_at) = {
-            let state = self.state.lock();
+            let state = self.settled_state();
             (segment.size(), state.expected(segment), state.truncated_at)
         };
         let mut findings = self.scan_file(segment.log.get(), segment, size, &expected)?;

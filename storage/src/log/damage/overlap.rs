@@ -23,7 +23,7 @@ impl Log {
             return Ok(());
         }
         let _no_compaction = self.compaction.lock();
-        let state = self.state.lock();
+        let state = self.settled_state();
         let truncated_at = state.truncated_at;
         let sealed: Vec<_> = state.sealed.values().cloned().collect();
         drop(state);

@@ -37,7 +37,7 @@ impl Log {
         max_bytes: u64,
         visit: &mut dyn FnMut(&BatchHeader),
     ) -> Result<Verified, ReadError> {
-        let state = self.state.lock();
+        let state = self.settled_state();
         let offset = offset.max(state.start);
         let segment = state.segment_at(offset);
         let expected = state.expected(&segment);
@@ -80,7 +80,7 @@ impl Log {
     /// Checks that every segment's file exists and ends where the next one starts. Blocks.
     #[doc(hidden)]
     pub fn verify_files(&self) -> io::Result<()> {
-        let segments: Vec<_> = self.state.lock().segments().cloned().collect();
+        let segments: Vec<_> = self.settled_state().segments().cloned().collect();
         segments.iter().try_for_each(|segment| self.has_intact_end(segment).map(drop))
     }
 
@@ -91,7 +91,7 @@ impl Log {
 
     /// Returns whether a segment's last batch is intact, and ends where the next segment starts.
     pub(super) fn ends_as_expected(&self, segment: &Arc<Segment>) -> bool {
-        let last = self.state.lock().expected(segment).end_offset - 1;
+        let last = self.settled_state().expected(segment).end_offset - 1;
         last < segment.base_offset || self.check_from(segment, last, HEADER_WINDOW, None, &mut |_| true).is_ok()
     }
 
@@ -117,7 +117,7 @@ impl Log {
         visit: &mut dyn FnMut(&BatchHeader) -> bool,
     ) -> Result<bool, ReadError> {
         let (view, expected, config) = {
-            let state = self.state.lock();
+            let state = self.settled_state();
             (state.active_view(segment), state.expected(segment), state.config.clone())
         };
         let file = segment.log.reopen()?;

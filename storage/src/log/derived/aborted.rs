@@ -27,11 +27,13 @@ impl Log {
     /// Returns the aborted transactions that overlap the fetched range `from..upper`.
     pub async fn aborted_transactions(&self, from: i64, upper: i64) -> Result<Vec<AbortedTxn>, ReadError> {
         loop {
+            self.wait_for_truncation().await;
             if let Some(found) = self.trusted_txns(from..upper).await {
                 return Ok(found);
             }
             let generation = self.derived.lock().generation;
             let found = self.derive_txns(from..upper, generation).await;
+            self.wait_for_truncation().await;
             if self.derived.lock().generation == generation {
                 return found;
             }

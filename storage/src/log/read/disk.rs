@@ -87,6 +87,7 @@ pub(in crate::log) struct ReadTarget {
     /// Set for the active segment.
     pub(in crate::log) view: Option<View>,
     pub(in crate::log) expected: Expected,
+    pub(in crate::log) truncated_at: u64,
 }
 
 /// A planned segment read that has not run yet.
@@ -114,6 +115,7 @@ impl PendingRead {
         let window_bytes = self.range.max_bytes;
         let mut replanned = false;
         let mut read = loop {
+            self.follow_truncations().await?;
             match self.read(window_bytes).await {
                 Ok(read) if !read.exhausted => break read,
                 Ok(_) if !self.advance_segment() => return Ok(self.gap_until(self.range.upper_bound)),
@@ -158,6 +160,7 @@ impl PendingRead {
             return Ok(Location::Cold(self));
         }
         loop {
+            self.follow_truncations().await?;
             let content_id = self.target.segment.log.content_id();
             let span = self.span()?;
             if !self.target.segment.condition.lock().is_sound() {
@@ -219,6 +222,14 @@ impl PendingRead {
         let position = self.log.hints.find(self.range.offset, content_id)?;
         let first = usize::try_from(self.log.resources.ahead.first_batch_len(content_id, position)?).ok()?;
         (first <= self.range.max_bytes || self.range.min_one_batch).then_some(first)
+    }
+
+    /// Replans the read after a truncation, whose changes it would take for corruption.
+    async fn follow_truncations(&mut self) -> Result<(), ReadError> {
+        while self.log.wait_for_truncation().await != self.target.truncated_at {
+            self.target = self.log.clone().plan_disk_read(self.range)?.target;
+        }
+        Ok(())
     }
 
     /// Moves to the next segment. Returns false if there is none.

@@ -166,7 +166,10 @@ impl LogSlice {
     /// Runs [`Self::batches`] on a thread that may block.
     #[doc(hidden)]
     pub fn batches_now(self) -> Result<Batches, ViewError> {
-        block_on(self.batches())
+        match self.content {
+            Content::Memory { batches, .. } if !self.origin.wants_aborted => Ok(batches),
+            _ => block_on(self.batches()),
+        }
     }
 
     /// Completes the read if its batches are in the page cache, without loading them. With `loads_empty_batches`, it

@@ -48,6 +48,7 @@ impl From<ViewError> for ReadError {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Version {
     is_abandoned: bool,
+    is_truncating: bool,
     truncated_at: u64,
     pub(super) first_base_offset: i64,
     rewrites: u64,
@@ -68,6 +69,7 @@ impl Log {
     pub(super) fn version_of(&self, state: &State) -> Version {
         Version {
             is_abandoned: state.abandoned,
+            is_truncating: state.is_truncating,
             truncated_at: state.truncated_at,
             first_base_offset: state.first_base_offset(),
             rewrites: self.derived.lock().generation,
@@ -86,6 +88,7 @@ impl Log {
         }
         let now = self.version();
         let is_gone = now.is_abandoned
+            || now.is_truncating != before.is_truncating
             || now.truncated_at != before.truncated_at
             || now.first_base_offset > offset.max(before.first_base_offset);
         if is_gone || (result.is_err() && now != before) {

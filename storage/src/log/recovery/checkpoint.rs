@@ -128,7 +128,10 @@ impl Log {
                 self.check_writable(&state)?;
                 if closing {
                     self.write_all_staged(&mut state)?;
-                    trim(&mut state, now_ms)?;
+                    if let Some(file) = state.writer.segment.padded_file()? {
+                        // The plan trims it.
+                        state.mark_unsynced(&file, now_ms);
+                    }
                 }
                 if is_checkpointed(&state) {
                     state.last_checkpoint_ms = now_ms;
@@ -145,7 +148,7 @@ impl Log {
                 plan
             };
             // A close that fails on a full disk can be repeated.
-            self.execute_plan(&plan).inspect_err(|_| self.state.lock().closed &= !closing)?;
+            self.execute_plan(&plan, closing).inspect_err(|_| self.state.lock().closed &= !closing)?;
             let mut state = self.state.lock();
             // The kernel reports a sync error only once. If another thread got it, our sync would still have succeeded.
             if self.health().is_poisoned() {
@@ -164,8 +167,9 @@ impl Log {
             state.uncheckpointed.retain(|segment| !sealed.iter().any(|synced| Arc::ptr_eq(synced, segment)));
             state.uncheckpointed_bytes = state.uncheckpointed_bytes.saturating_sub(plan.bytes);
             state.last_checkpoint_ms = now_ms;
-            self.drop_snapshots(&mut state);
             state.debug_check_structure();
+            drop(state);
+            self.drop_snapshots();
             plan.batch
         };
         let end = batch.end;
@@ -179,7 +183,10 @@ impl Log {
         if is_resource_exhausted(&error) { error } else { self.poison("checkpoint", error) }
     }
 
-    fn execute_plan(&self, plan: &CheckpointPlan) -> io::Result<()> {
+    fn execute_plan(&self, plan: &CheckpointPlan, closing: bool) -> io::Result<()> {
+        // Below the recovery point, or after a clean shutdown, padding would count as corruption.
+        let complete = &plan.segments[..plan.segments.len() - usize::from(!closing)];
+        complete.iter().try_for_each(|segment| segment.trim()).map_err(|error| self.on_checkpoint_error(error))?;
         sync_plan(plan).map_err(|error| self.on_sync_error(error))?;
         let disk = self.resources.disk().as_ref();
         if let Some(epochs) = &plan.epochs {
@@ -198,14 +205,15 @@ impl Log {
 
     /// Removes old producer snapshots. Keeps those at segment base offsets, as Kafka does, and the two newest
     /// checkpointed ones, because the directory may not have saved the latest recovery point yet.
-    pub(in crate::log) fn drop_snapshots(&self, state: &mut State) {
+    pub(in crate::log) fn drop_snapshots(&self) {
+        let state = self.state.lock();
         let recovery_point = state.recovery_point;
         let newest: Vec<i64> = state.snapshots.range(..=recovery_point).rev().take(2).copied().collect();
         let bases: Vec<i64> = state.segments().map(|segment| segment.base_offset).collect();
         let is_obsolete =
             |offset: i64| offset < recovery_point && !newest.contains(&offset) && bases.binary_search(&offset).is_err();
-        let disk = self.resources.disk().as_ref();
-        if let Err(error) = files::remove_snapshots(disk, &self.dir, &mut state.snapshots, is_obsolete) {
+        drop(state);
+        if let Err(error) = self.remove_snapshots(is_obsolete) {
             // The leftovers are harmless, and the next call retries.
             tracing::warn!(log = %self.name, %error, "failed to remove old producer snapshots; retrying at the next checkpoint");
         }
@@ -232,18 +240,6 @@ fn is_checkpointed(state: &State) -> bool {
     snapshot && state.recovery_point == state.end && written && state.uncheckpointed.is_empty()
 }
 
-/// Trims the zero padding from the active segment, because other programs that take over the log rely on the file
-/// length. Returns whether the file changed and needs a sync.
-pub(in crate::log) fn trim(state: &mut State, now_ms: i64) -> io::Result<bool> {
-    let trimmed = state.writer.trim()?;
-    if trimmed {
-        let file = state.writer.segment.log.get_or_create()?;
-        state.changes += 1;
-        state.mark_unsynced(&file, now_ms);
-    }
-    Ok(trimmed)
-}
-
 /// Syncs each file once.
 fn sync_plan(plan: &CheckpointPlan) -> io::Result<()> {
     let mut files = plan.batch.files.clone();
@@ -259,6 +255,10 @@ fn plan(state: &mut State) -> io::Result<CheckpointPlan> {
     debug_assert!(state.staging.is_idle(), "a checkpoint covers only written records");
     state.writer.write_indexes()?;
     let mut segments = state.uncheckpointed.clone();
+    debug_assert!(
+        !segments.iter().any(|sealed| Arc::ptr_eq(sealed, &state.writer.segment)),
+        "only sealed segments are trimmed"
+    );
     segments.push(state.writer.segment.clone());
     Ok(CheckpointPlan {
         batch: SyncBatch {

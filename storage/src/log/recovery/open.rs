@@ -364,6 +364,8 @@ pub(in crate::log) fn load(
         tail: Tail::default(),
         changes: 1,
         truncated_at: 0,
+        is_truncating: false,
+        transactions_end: end,
         unsynced: Vec::new(),
         needs_startup_sync: syncs.needs_startup_sync,
         history: 0,

@@ -128,7 +128,7 @@ impl Log {
     pub fn begin_repair(self: &Arc<Self>, base_offset: i64, now_ms: i64) -> Result<Option<SegmentRepair>, LogError> {
         let _no_compaction = self.compaction.lock();
         let (corrupt, end, expected, config, (truncated_at, start)) = {
-            let state = self.state.lock();
+            let state = self.settled_state();
             self.check_writable(&state)?;
             let ends = state.segments().skip(1).map(|segment| segment.base_offset);
             let found = state.sealed.values().zip(ends).find(|(segment, _)| segment.base_offset == base_offset);

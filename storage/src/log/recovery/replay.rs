@@ -1,15 +1,18 @@
 //! Rebuilds the state that derives from a log's batches: producer state, and leader epochs if their file is lost.
 
-use std::{collections::BTreeMap, ops::Range, sync::Arc};
+use std::collections::{BTreeMap, BTreeSet};
+use std::{io, ops::Range, path::Path, sync::Arc};
 
 use goatq_protocol::record::{Batch, BatchHeader, control::EndTxnMarker};
 
 use super::TrustedPrefixes;
 use super::open::{Inventory, Loader};
+use crate::config::LogConfig;
 use crate::error::{OpenError, ReadError};
 use crate::io::block_on::block_on;
-use crate::io::{Disk, is_resource_exhausted};
+use crate::io::is_resource_exhausted;
 use crate::log::LogResources;
+use crate::log::anchors::Anchors;
 use crate::log::derived::txn_scan::is_filler;
 use crate::log::epochs::Epochs;
 use crate::log::state::State;
@@ -60,22 +63,25 @@ pub(in crate::log) fn rebuild_producers(
     };
     let checkpointed = checkpointed.max(first);
     // Remove snapshots past the log end, or they would look valid once the log grows past them again.
-    if files::remove_snapshots(loader.disk(), dir, &mut state.snapshots, |offset| offset > end)? {
+    let outdated = state.snapshots.split_off(&end.saturating_add(1));
+    if !outdated.is_empty() {
+        outdated.iter().try_for_each(|offset| files::remove_snapshot(loader.disk(), dir, *offset))?;
         loader.disk().sync_dir(dir)?;
     }
-    let (from, mut producers) = load_snapshot(loader.disk(), dir, state, first, checkpointed, permit)?;
+    let files = LogFiles::of(loader.resources, dir, state);
+    let (from, mut producers) = files.load_snapshot(checkpointed, permit)?;
     producers.date_by_timestamps();
     if from > checkpointed {
         // Only the snapshot has the producers whose records were deleted, and only the batches have the transactions.
-        replay(loader.resources, state, first, checkpointed, permit)?;
-        state.set_producers(producers, loader.resources);
-        replay(loader.resources, state, from, i64::MAX, permit)?;
+        files.replay(&mut ProducerState::default(), first, checkpointed, permit)?;
+        files.replay(&mut producers, from, i64::MAX, permit)?;
     } else {
-        state.set_producers(producers, loader.resources);
         // Past the recovery point, the transaction index may have entries for records lost in a crash. Leave
         // checkpointed entries untouched, because nothing would sync them again.
-        replay(loader.resources, state, from, checkpointed, permit)?;
+        files.replay(&mut producers, from, checkpointed, permit)?;
     }
+    state.producers = producers;
+    state.writer.segment.trust_txns_from(end)?;
     if let Some(offset) = state.producers.missed_from {
         state.segment_at(offset).condition.lock().is_suspect = true;
     }
@@ -85,76 +91,109 @@ pub(in crate::log) fn rebuild_producers(
     Ok(())
 }
 
-/// Loads the snapshot to start from and returns it with its offset. Prefers the newest one in `first..=checkpointed`,
-/// then the next one above that range. Returns empty state if there is none. A snapshot below `first` misses the
-/// batches deleted since, so it would refuse their producers' next ones.
-pub(in crate::log) fn load_snapshot(
-    disk: &dyn Disk,
-    dir: &std::path::Path,
-    state: &State,
-    first: i64,
-    checkpointed: i64,
-    permit: &mut LoadPermit<'_>,
-) -> Result<(i64, ProducerState), std::io::Error> {
-    let snapshots = &state.snapshots;
-    let inside = snapshots.range(first..=checkpointed.max(first)).rev();
-    let after = snapshots.range(checkpointed.max(first).saturating_add(1)..);
-    let offsets: Vec<i64> = inside.chain(after).copied().collect();
-    for offset in offsets {
-        if let Some(producers) = files::read_snapshot(disk, dir, offset, permit)? {
-            return Ok((offset, producers));
-        }
-    }
-    Ok((first, ProducerState::default()))
+/// What a replay or a truncation needs of a log's state, so that it can work without the lock.
+pub(in crate::log) struct LogFiles<'a> {
+    resources: &'a LogResources,
+    dir: &'a Path,
+    snapshots: BTreeSet<i64>,
+    config: Arc<LogConfig>,
+    pub(in crate::log) anchors: Anchors,
+    /// Oldest first, including the active one.
+    pub(in crate::log) segments: Vec<Arc<Segment>>,
+    pub(in crate::log) active: View,
+    pub(in crate::log) end: i64,
 }
 
-/// Applies the batches from offset `from` on to the producer state. Rewrites the transaction index entries whose abort
-/// markers are at or after `reindex_from`.
-pub(in crate::log) fn replay(
-    resources: &Arc<LogResources>,
-    state: &mut State,
-    from: i64,
-    reindex_from: i64,
-    permit: &mut LoadPermit<'_>,
-) -> Result<(), std::io::Error> {
-    let segments: Vec<Arc<Segment>> = state.segments().cloned().collect();
-    let first = segments.iter().rposition(|segment| segment.base_offset <= from).unwrap_or(0);
-    for (index, segment) in segments.iter().enumerate().skip(first) {
-        let successor = segments[index..].iter().find(|next| next.base_offset > segment.base_offset);
-        let end = successor.map_or(i64::MAX, |next| next.base_offset);
-        let offsets = from.max(segment.base_offset)..end.min(state.end);
-        let mut listed = Vec::new();
-        if !offsets.is_empty() {
-            block_on(segment.read_listed_txns(&(offsets.start..i64::MAX), offsets.end, &mut listed));
-        }
-        if end > reindex_from {
-            segment.distrust_txns();
-            truncate_txn_index(segment, reindex_from)?;
-        }
-        if offsets.is_empty() {
-            continue;
-        }
-        let listed = listed.into_iter().map(|txn| (txn.last_offset, txn)).collect();
-        // Recovery may have passed over a corrupt batch.
-        let verified_from = if segment.condition.lock().is_sound() { reindex_from } else { i64::MAX };
-        let mut run = SegmentReplay { state, offsets, verified_from, listed, aborted: Vec::new() };
-        match block_on(run.read(resources, segment, permit)) {
-            Ok(()) => {}
-            Err(ReadError::Io(error)) if is_resource_exhausted(&error) => return Err(error),
-            Err(error) => run.on_missed(segment, &error),
-        }
-        run.skip_to(run.offsets.end);
-        run.aborted.retain(|txn| txn.last_offset >= reindex_from);
-        if !run.aborted.is_empty() {
-            segment.add_aborted(&run.aborted)?;
+impl<'a> LogFiles<'a> {
+    pub(in crate::log) fn of(resources: &'a LogResources, dir: &'a Path, state: &State) -> Self {
+        debug_assert!(state.staging.is_idle(), "the files have all batches");
+        Self {
+            resources,
+            dir,
+            snapshots: state.snapshots.clone(),
+            config: state.config.clone(),
+            anchors: state.anchors.clone(),
+            segments: state.segments().cloned().collect(),
+            active: state.writer.view(),
+            end: state.end,
         }
     }
-    state.writer.segment.trust_txns_from(state.end)
+
+    /// Derives the producer state at the log's end. See [`Self::replay`].
+    pub(in crate::log) fn producers(&self, reindex_from: i64) -> io::Result<ProducerState> {
+        let permit = &mut LoadPermit::default();
+        let (from, mut producers) = self.load_snapshot(self.end, permit)?;
+        self.replay(&mut producers, from, reindex_from, permit)?;
+        Ok(producers)
+    }
+
+    /// Loads the snapshot to start from and returns it with its offset. Prefers the newest one up to `checkpointed`,
+    /// then the next one above. Returns empty state if there is none. A snapshot below the first segment misses the
+    /// batches deleted since, so it would refuse their producers' next ones.
+    fn load_snapshot(&self, checkpointed: i64, permit: &mut LoadPermit<'_>) -> io::Result<(i64, ProducerState)> {
+        let first = self.segments[0].base_offset;
+        let inside = self.snapshots.range(first..=checkpointed.max(first)).rev();
+        let after = self.snapshots.range(checkpointed.max(first).saturating_add(1)..);
+        let mut found = (first, ProducerState::default());
+        for offset in inside.chain(after).copied().filter(|offset| *offset <= self.end) {
+            if let Some(producers) = files::read_snapshot(self.resources.disk().as_ref(), self.dir, offset, permit)? {
+                found = (offset, producers);
+                break;
+            }
+        }
+        found.1.set_account(self.resources.producer_account().cloned());
+        Ok(found)
+    }
+
+    /// Applies the batches from offset `from` on to `producers`. Rewrites the transaction index entries whose abort
+    /// markers are at or after `reindex_from`.
+    pub(in crate::log) fn replay(
+        &self,
+        producers: &mut ProducerState,
+        from: i64,
+        reindex_from: i64,
+        permit: &mut LoadPermit<'_>,
+    ) -> io::Result<()> {
+        let segments = &self.segments;
+        let first = segments.iter().rposition(|segment| segment.base_offset <= from).unwrap_or(0);
+        for (index, segment) in segments.iter().enumerate().skip(first) {
+            let successor = segments[index..].iter().find(|next| next.base_offset > segment.base_offset);
+            let end = successor.map_or(i64::MAX, |next| next.base_offset);
+            let offsets = from.max(segment.base_offset)..end.min(self.end);
+            let mut listed = Vec::new();
+            if !offsets.is_empty() {
+                block_on(segment.read_listed_txns(&(offsets.start..i64::MAX), offsets.end, &mut listed));
+            }
+            if end > reindex_from {
+                segment.distrust_txns();
+                truncate_txn_index(segment, reindex_from)?;
+            }
+            if offsets.is_empty() {
+                continue;
+            }
+            let listed = listed.into_iter().map(|txn| (txn.last_offset, txn)).collect();
+            // Recovery may have passed over a corrupt batch.
+            let verified_from = if segment.condition.lock().is_sound() { reindex_from } else { i64::MAX };
+            let mut run = SegmentReplay { files: self, producers, offsets, verified_from, listed, aborted: Vec::new() };
+            match block_on(run.read(segment, permit)) {
+                Ok(()) => {}
+                Err(ReadError::Io(error)) if is_resource_exhausted(&error) => return Err(error),
+                Err(error) => run.on_missed(segment, &error),
+            }
+            run.skip_to(run.offsets.end);
+            run.aborted.retain(|txn| txn.last_offset >= reindex_from);
+            if !run.aborted.is_empty() {
+                segment.add_aborted(&run.aborted)?;
+            }
+        }
+        Ok(())
+    }
 }
 
 /// The replay of one segment.
 struct SegmentReplay<'a> {
-    state: &'a mut State,
+    files: &'a LogFiles<'a>,
+    producers: &'a mut ProducerState,
     /// The offsets that remain.
     offsets: Range<i64>,
     /// Recovery has verified the CRCs from here on.
@@ -165,21 +204,16 @@ struct SegmentReplay<'a> {
 }
 
 impl SegmentReplay<'_> {
-    async fn read(
-        &mut self,
-        resources: &LogResources,
-        segment: &Arc<Segment>,
-        permit: &mut LoadPermit<'_>,
-    ) -> Result<(), ReadError> {
-        let reader = resources.reader(&self.state.config);
+    async fn read(&mut self, segment: &Arc<Segment>, permit: &mut LoadPermit<'_>) -> Result<(), ReadError> {
+        let reader = self.files.resources.reader(&self.files.config);
         let cursor = if self.offsets.start <= segment.base_offset {
             Cursor::new(segment.log.get()?, segment.base_offset, 0, segment.size(), HEADER_WINDOW)
         } else {
-            let is_active = Arc::ptr_eq(segment, &self.state.writer.segment);
-            let view = if is_active { self.state.writer_view() } else { reader.view(segment).await? };
+            let is_active = Arc::ptr_eq(segment, &self.files.active.segment);
+            let view = if is_active { self.files.active.clone() } else { reader.view(segment).await? };
             reader.seek(&view, self.offsets.start, HEADER_WINDOW).await?
         };
-        let last_anchor = self.state.anchors.last_up_to(self.offsets.end);
+        let last_anchor = self.files.anchors.last_up_to(self.offsets.end);
         let mut cursor = cursor.expecting(Expected { end_offset: self.offsets.end, last_anchor, epochs: Vec::new() });
         loop {
             let position = cursor.position();
@@ -191,8 +225,8 @@ impl SegmentReplay<'_> {
                     self.skip_to(header.base_offset);
                     self.offsets.start = header.next_offset();
                     if header.has_producer_id() {
-                        self.aborted.extend(self.state.producers.replay(&header, marker));
-                        permit.cover(self.state.producers.len());
+                        self.aborted.extend(self.producers.replay(&header, marker));
+                        permit.cover(self.producers.len());
                     }
                 }
                 Err(ScanError::Io(error)) => return Err(error.into()),
@@ -219,10 +253,10 @@ impl SegmentReplay<'_> {
     }
 
     fn on_missed(&mut self, segment: &Segment, error: &dyn std::fmt::Display) {
-        if self.state.producers.missed_from.is_none() && !self.offsets.is_empty() {
+        if self.producers.missed_from.is_none() && !self.offsets.is_empty() {
             let offset = self.offsets.start;
             tracing::warn!(segment = %segment.log.path().display(), offset, %error, "producer state is incomplete until this segment is repaired");
-            self.state.producers.missed_from = Some(offset);
+            self.producers.missed_from = Some(offset);
             // If the error was transient, verifying the segment completes the state.
             segment.set_suspect_indexes(true);
         }
@@ -233,7 +267,7 @@ impl SegmentReplay<'_> {
     fn skip_to(&mut self, end: i64) {
         for (offset, txn) in self.listed.range(self.offsets.start..end.max(self.offsets.start)) {
             self.aborted.push(*txn);
-            let producer = self.state.producers.describe_one(txn.producer_id);
+            let producer = self.producers.describe_one(txn.producer_id);
             let Some(producer) = producer.filter(|producer| producer.current_txn_start_offset >= txn.first_offset)
             else {
                 continue;
@@ -242,14 +276,14 @@ impl SegmentReplay<'_> {
             if let Ok(mut batch) = marker.to_batch(txn.producer_id, producer.producer_epoch, producer.last_timestamp)
                 && batch.assign(*offset, 0).is_ok()
             {
-                self.state.producers.replay(batch.header(), end_marker(&batch));
+                self.producers.replay(batch.header(), end_marker(&batch));
             }
         }
     }
 }
 
 /// Truncates a transaction index at the first entry that is corrupt or whose marker is at or after `from`.
-fn truncate_txn_index(segment: &Segment, from: i64) -> Result<(), std::io::Error> {
+fn truncate_txn_index(segment: &Segment, from: i64) -> io::Result<()> {
     if !segment.has_txns() {
         return Ok(());
     }

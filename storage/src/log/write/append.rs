@@ -8,6 +8,7 @@ use std::{
 
 use goatq_protocol::record::{Batch, TimestampType, control};
 
+use crate::io::waits::AllowedWait;
 use crate::log::state::State;
 use crate::log::{AbortedTxn, AppendOptions, Appended, Log, Origin};
 use crate::{
@@ -47,7 +48,7 @@ impl Log {
         let _work = self.health().stall().begin_work();
         let mut after_unlock = AfterUnlock::default();
         let result = {
-            let mut state = self.state.lock();
+            let mut state = self.settled_state();
             let producers = state.producers.len();
             let result = self.append_locked(&mut state, batches, options, &mut after_unlock);
             after_unlock.has_more_producers = state.producers.len() > producers;
@@ -179,6 +180,9 @@ impl Log {
         let pinned = if written { i64::MAX } else { state.written };
         for (batch, held) in run.iter().zip(encoded) {
             let header = batch.header();
+            if header.is_transactional() || header.is_control() {
+                state.transactions_end = header.next_offset();
+            }
             state.epochs.assign(header.partition_leader_epoch, header.base_offset);
             let offsets = (header.base_offset, header.last_offset());
             after_unlock.sweep |= state.tail.push(&self.resources.tails, offsets, held, pinned);
@@ -209,7 +213,7 @@ impl Log {
     /// Rolls back the transaction index entries of markers that could not be written.
     fn undo_index_aborted(&self, state: &State, index_position: Option<u64>, error: AppendError) -> AppendError {
         let Some(index_position) = index_position else { return error };
-        let undone = state.writer.segment.txn_index.get().and_then(|file| file.truncate(index_position));
+        let undone = AllowedWait::FailedWrite.run(|| state.writer.segment.txn_index.get()?.truncate(index_position));
         let undone = undone.and_then(|()| state.writer.segment.trust_txns_from(state.end));
         undone.map_or_else(|error| self.poison("transaction index write", error).into(), |()| error)
     }
@@ -253,7 +257,7 @@ impl Log {
     /// Handles a failed write. A full disk destroys no data, so the file is truncated to its previous length. Any other
     /// error poisons the directory.
     fn undo_write(&self, file: &dyn DiskFile, position: u64, error: io::Error) -> AppendError {
-        if is_resource_exhausted(&error) && file.truncate(position).is_ok() {
+        if is_resource_exhausted(&error) && AllowedWait::FailedWrite.run(|| file.truncate(position)).is_ok() {
             return AppendError::OutOfSpace;
         }
         self.poison("append", error).into()
@@ -268,12 +272,8 @@ impl Log {
         now_ms: i64,
     ) -> Result<(), AppendError> {
         Self::schedule_startup_sync(state, now_ms)?;
-        // Write out staged data if possible, but do not wait for an in-flight write.
-        let is_append = summary.bytes > 0;
-        let write_back_bytes = match self.mark.journal() {
-            Some(journal) if is_append => journal.limits().late_bytes,
-            _ => u64::MAX,
-        };
+        // An append leaves long runs to write-back.
+        let write_back_bytes = if summary.bytes > 0 { self.mark.min_direct_bytes() } else { u64::MAX };
         self.write_or_schedule(state, write_back_bytes).map_err(to_append_error)?;
         let base_offset = jump::next_base(state.end, summary.base_offset, summary.last_offset);
         debug_assert!(!state.anchors.lacks_batches(state.end, base_offset), "a roll leaves no gap but a jump");
@@ -282,7 +282,8 @@ impl Log {
         let [file, dir] = match self.prepare_roll(state, &segment) {
             Ok(unsynced) => unsynced,
             Err(error) => {
-                segment.remove().map_err(|error| self.poison("removing an unused segment", error))?;
+                let removed = AllowedWait::FailedWrite.run(|| segment.remove());
+                removed.map_err(|error| self.poison("removing an unused segment", error))?;
                 return Err(to_append_error(error));
             }
         };
@@ -294,11 +295,9 @@ impl Log {
             state.uncheckpointed.push(old.segment.clone());
             state.sealed.insert(old.segment.base_offset, old.segment);
         } else {
-            // After a truncation into it, a checkpoint would create its files again.
-            state.uncheckpointed.retain(|other| !Arc::ptr_eq(other, &old.segment));
             // The old segment is empty: the batch's offsets were too far above its base offset. A crash must keep
             // one of the two.
-            let removed = dir.sync_now().and_then(|()| old.segment.remove());
+            let removed = AllowedWait::OffsetJump.run(|| dir.sync_now().and_then(|()| old.segment.remove()));
             removed.map_err(|error| self.poison("removing an empty segment", error))?;
         }
         state.changes += 1;
@@ -308,17 +307,15 @@ impl Log {
         Ok(())
     }
 
-    /// Runs the steps of a roll that can fail safely: trims the old file, creates the new one, completes the old
-    /// indexes and writes the producer snapshot. Returns the new file and the directory, which must be synced.
+    /// Runs the steps of a roll that can fail safely: creates the new file, completes the old indexes and writes the
+    /// producer snapshot. Returns the new file and the directory, which must be synced.
     fn prepare_roll(&self, state: &mut State, segment: &Segment) -> io::Result<[Arc<dyn DiskFile>; 2]> {
         let file = segment.log.get_or_create()?;
         let dir = self.resources.disk().open_dir(&self.dir)?;
-        if state.staging.is_idle() {
-            // Otherwise the file is trimmed when its remaining staged data is written.
-            state.writer.trim()?;
+        if !file.is_empty()? {
+            AllowedWait::FailedWrite.run(|| file.truncate(0))?;
         }
-        file.truncate(0)?;
-        segment.reserve(&state.config)?;
+        AllowedWait::Preallocation.run(|| segment.reserve(&state.config))?;
         let sealed = state.writer.seal();
         sealed
             .map_err(|error| if is_resource_exhausted(&error) { error } else { self.poison("index write", error) })?;

@@ -4,8 +4,8 @@
 //! memory for that, so each write is a single disk operation. Acknowledged bytes in that block are rewritten unchanged
 //! and sector writes are atomic, so a crash cannot lose them.
 //!
-//! A segment file can therefore end in zero padding. It is trimmed when the segment is sealed or the log is idle or
-//! closed, and crash recovery recognizes it.
+//! A segment file can therefore end in zero padding. Maintenance trims it once the segment is sealed or the log is
+//! idle. A checkpoint does so before the recovery point passes it, and until then crash recovery recognizes it.
 
 use std::{
     io,
@@ -17,6 +17,7 @@ use bytes::Bytes;
 
 use super::run::{BLOCK, Run, merge_adjacent, write};
 use crate::commit::group_commit::{BlockWrite, WriteScope};
+use crate::io::waits::AllowedWait;
 use crate::io::{DirectFile, DirectMode, DiskFile, OpenMode, is_out_of_descriptors, is_resource_exhausted};
 use crate::log::Log;
 use crate::log::state::State;
@@ -40,6 +41,11 @@ pub(in crate::log) struct InFlightWrite {
 }
 
 impl InFlightWrite {
+    /// Stands for another change to a file of a log that ends at `end`. Appends are staged behind it.
+    pub(super) fn empty(end: i64) -> Self {
+        Self { runs: Vec::new(), end }
+    }
+
     pub(in crate::log) fn runs(&self) -> impl Iterator<Item = &Run> {
         self.runs.iter().map(|entry| &entry.run)
     }
@@ -261,7 +267,8 @@ impl Log {
             Ok(mode) => mode,
             Err(error) => {
                 // Wait for pieces still in flight: their zero padding could overwrite data written next.
-                let drained = direct().try_for_each(|(_, file)| file.wait_until_idle());
+                let drained =
+                    AllowedWait::FailedWrite.run(|| direct().try_for_each(|(_, file)| file.wait_until_idle()));
                 state.staging.current_write = Some(in_flight);
                 state.staging.requeue();
                 return Err(match drained {
@@ -279,27 +286,16 @@ impl Log {
             matches!(&in_flight.runs[..], [flying] if flying.fully_direct) && state.unsynced.is_empty();
         let end = in_flight.end;
         let runs: Vec<Run> = in_flight.into_runs().collect();
-        self.mark_written(state, &runs, end, if covers_everything { mode } else { DirectMode::Plain })
+        self.mark_written(state, &runs, end, if covers_everything { mode } else { DirectMode::Plain });
+        Ok(())
     }
 
     /// Records that these runs are in their files, so the log is written up to `end`.
-    pub(in crate::log) fn mark_written(
-        &self,
-        state: &mut State,
-        runs: &[Run],
-        end: i64,
-        mode: DirectMode,
-    ) -> io::Result<()> {
+    pub(in crate::log) fn mark_written(&self, state: &mut State, runs: &[Run], end: i64, mode: DirectMode) {
         state.changes += 1;
-        // Update all sizes before trimming any file, because several runs may share a segment.
-        runs.iter().for_each(|run| run.segment.set_size(run.end()));
         for run in runs {
-            if Arc::ptr_eq(&run.segment, &state.writer.segment) {
-                state.writer.padded = true;
-            } else {
-                // The segment was sealed meanwhile.
-                run.segment.trim(&*run.file).map_err(|error| self.poison("append", error))?;
-            }
+            run.segment.set_size(run.end());
+            run.segment.set_padded(true);
             // The journal syncs the files of journaled runs itself, before it frees their slots.
             if mode == DirectMode::Plain && !run.journaled {
                 state.mark_unsynced(&run.file, state.staging.last_append_ms);
@@ -313,7 +309,6 @@ impl Log {
             state.clear_sync_requests();
         }
         state.advance_durable();
-        Ok(())
     }
 
     /// Handles a failed write. If space or descriptors ran out, the data stays staged for a retry. Any other error

@@ -15,7 +15,6 @@ use std::{io, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use goatq_protocol::record::Batch;
-use parking_lot::MutexGuard;
 
 use super::in_flight::{DirectTarget, InFlightWrite};
 use super::run::{Run, merge_adjacent};
@@ -24,6 +23,7 @@ use crate::commit::group_commit::WriteScope;
 use crate::commit::journal::StagedWrite;
 use crate::health::StagedBytes;
 use crate::io::DirectMode;
+use crate::io::waits::BriefGuard;
 use crate::layout::names::CLUSTER_METADATA_DIR;
 use crate::log::Log;
 use crate::log::state::State;
@@ -271,7 +271,7 @@ impl Log {
         let runs = std::mem::take(&mut state.staging.runs);
         let before = state.durable;
         let end = state.end;
-        self.mark_written(state, &runs, end, DirectMode::Plain)?;
+        self.mark_written(state, &runs, end, DirectMode::Plain);
         self.write_done_async.notify_waiters();
         if state.durable > before {
             // Leave the notification to the next commit round, because the caller may hold locks that the listener
@@ -293,7 +293,7 @@ impl Log {
     }
 
     /// Writes out all staged data. Blocks while a group commit write is in flight.
-    pub(in crate::log) fn write_all_staged(&self, state: &mut MutexGuard<'_, State>) -> io::Result<()> {
+    pub(in crate::log) fn write_all_staged(&self, state: &mut BriefGuard<'_, State>) -> io::Result<()> {
         if self.write_staged_within(state, WRITE_TIMEOUT)? {
             return Ok(());
         }
@@ -302,13 +302,13 @@ impl Log {
 
     /// Writes out staged data with a short timeout, for a checkpoint, which can be retried. Returns whether everything
     /// is written.
-    pub(in crate::log) fn write_staged_for_checkpoint(&self, state: &mut MutexGuard<'_, State>) -> io::Result<bool> {
+    pub(in crate::log) fn write_staged_for_checkpoint(&self, state: &mut BriefGuard<'_, State>) -> io::Result<bool> {
         self.write_staged_within(state, CHECKPOINT_WAIT_TIMEOUT)
     }
 
-    fn write_staged_within(&self, state: &mut MutexGuard<'_, State>, timeout: Duration) -> io::Result<bool> {
+    fn write_staged_within(&self, state: &mut BriefGuard<'_, State>, timeout: Duration) -> io::Result<bool> {
         while !self.try_write_staged(state)? {
-            if !self.health().disk().completes_in_background() || self.write_done.wait_for(state, timeout).timed_out() {
+            if !self.health().disk().completes_in_background() || !state.wait_for(&self.write_done, timeout) {
                 return Ok(false);
             }
         }
@@ -317,6 +317,7 @@ impl Log {
 
     /// Waits until everything appended before this call is written, or the log is closed.
     pub(in crate::log) async fn wait_until_written(&self) -> io::Result<()> {
+        self.wait_for_truncation().await;
         let target = self.log_end_offset();
         loop {
             let write_done = self.write_done_async.notified();

@@ -2,10 +2,12 @@
 
 use std::{io, sync::Arc};
 
+use futures_util::FutureExt;
+
+use super::in_flight::InFlightWrite;
 use crate::commit::group_commit::{BlockWrite, SyncBatch, Syncable, WriteScope};
 use crate::io::{DirectMode, DiskFile};
 use crate::log::Log;
-use crate::log::recovery::checkpoint::trim;
 use crate::log::state::State;
 
 /// The calls of `upkeep` for which a log may collect data for one write.
@@ -57,28 +59,18 @@ impl Syncable for Log {
     }
 
     fn upkeep(&self) -> bool {
-        let (trimmed, has_old) = {
-            let mut state = self.state.lock();
-            let end = state.end;
-            let at_ms = state.staging.last_append_ms;
-            let has_paused = state.staging.has_paused(end);
-            let is_quiescent = has_paused && state.staging.is_idle() && !state.closed;
-            let trimmed = is_quiescent && trim_and_reserve(&mut state, at_ms).unwrap_or_else(|error| {
-                // Trimming only matters to other programs that read the file. The next call retries.
-                tracing::debug!(log = %self.name, %error, "failed to trim padding from the active segment; retrying");
-                false
-            });
-            if is_quiescent {
-                state.staging.target = None;
-            }
-            let must_retry = state.staging.is_out_of_space();
-            if must_retry || state.staging.has_sealed_data(&state.writer.segment) {
-                self.mark.write_urgently();
-            }
-            (trimmed, state.staging.age() >= if must_retry || has_paused { 1 } else { MAX_STAGED_AGE })
-        };
-        if trimmed {
-            self.flush();
+        let mut state = self.state.lock();
+        let end = state.end;
+        let has_paused = state.staging.has_paused(end);
+        let must_retry = state.staging.is_out_of_space();
+        if must_retry || state.staging.has_sealed_data(&state.writer.segment) {
+            self.mark.write_urgently();
+        }
+        let has_old = state.staging.age() >= if must_retry || has_paused { 1 } else { MAX_STAGED_AGE };
+        drop(state);
+        if let Err(error) = self.trim_padding(has_paused) {
+            // Trimming only matters to other programs that read the file. The next call retries.
+            tracing::debug!(log = %self.name, %error, "failed to trim padding from a segment; retrying");
         }
         has_old
     }
@@ -87,15 +79,6 @@ impl Syncable for Log {
         let listener = self.listener.lock().clone();
         listener.on_poisoned(reason);
     }
-}
-
-/// Trims the padding and preallocates again, because truncating a file releases its preallocated space.
-fn trim_and_reserve(state: &mut State, now_ms: i64) -> io::Result<bool> {
-    let trimmed = trim(state, now_ms)?;
-    if trimmed {
-        state.writer.segment.reserve(&state.config)?;
-    }
-    Ok(trimmed)
 }
 
 /// A log history that has just ended; see [`Journal::invalidate`](crate::commit::journal::Journal).
@@ -108,11 +91,48 @@ pub(in crate::log) struct EndedHistory {
 }
 
 impl Log {
+    /// Trims the sealed segments that are completely written, and the active one if appends have paused. Blocks.
+    fn trim_padding(&self, has_paused: bool) -> io::Result<()> {
+        let Some(_structure) = self.structure.try_lock() else { return Ok(()) };
+        let state = self.state.lock();
+        if self.check_writable(&state).is_err() {
+            return Ok(());
+        }
+        let mut sealed = state.uncheckpointed.clone();
+        sealed.retain(|segment| segment.is_padded() && !state.staging.has_data_for(segment));
+        drop(state);
+        sealed.iter().try_for_each(|segment| segment.trim())?;
+        if has_paused { self.trim_active() } else { Ok(()) }
+    }
+
+    fn trim_active(&self) -> io::Result<()> {
+        let Some(_writing) = self.mark.lock_writes().now_or_never() else { return Ok(()) };
+        let mut state = self.state.lock();
+        if !state.staging.is_idle() {
+            return Ok(());
+        }
+        state.staging.target = None;
+        let segment = state.writer.segment.clone();
+        let Some(file) = segment.padded_file()? else { return Ok(()) };
+        let last_append_ms = state.staging.last_append_ms;
+        state.staging.current_write = Some(InFlightWrite::empty(state.end));
+        drop(state);
+        // Truncating a file releases its preallocated space.
+        let trimmed = segment.trim().and_then(|()| segment.reserve(&self.config()));
+        self.end_staged_write(Ok(DirectMode::Plain))?;
+        let mut state = self.state.lock();
+        state.changes += 1;
+        state.mark_unsynced(&file, last_append_ms);
+        drop(state);
+        self.flush();
+        trimmed
+    }
+
     /// Makes the segments independent of the journal, before any change other than an append. Syncs the data that is
     /// durable only in the journal, then invalidates the ended history. Blocks.
     pub(in crate::log) fn detach_from_journal(&self, ended: &EndedHistory) -> io::Result<()> {
         ended.files.iter().try_for_each(|file| file.sync_now()).map_err(|error| self.on_sync_error(error))?;
-        self.invalidate_journal(ended.next)
+        self.mark.journal().map_or(Ok(()), |journal| journal.invalidate([&*self.name], ended.next))
     }
 
     /// Starts a new log history. Nothing may be staged, because data that is only in the journal would be invalidated
@@ -130,11 +150,6 @@ impl Log {
             ended.files = segments.map(|segment| segment.log.get_or_create()).collect::<io::Result<_>>()?;
         }
         Ok(ended)
-    }
-
-    /// Durably invalidates this log's journal entries from before `history`.
-    pub(in crate::log) fn invalidate_journal(&self, history: u64) -> io::Result<()> {
-        self.mark.journal().map_or(Ok(()), |journal| journal.invalidate([&*self.name], history))
     }
 
     /// Notifies the listener of the current durable end.

@@ -193,10 +193,9 @@ fn number(bytes: &[u8]) -> i64 {
     bytes.iter().fold(if bytes[0] & 0x80 != 0 { -1 } else { 0 }, |number, byte| number << 8 | i64::from(*byte))
 }
 
-/// Checks that segments consist entirely of batches, apart from the active segment's padding, and that every index
-/// entry points to a batch.
+/// Checks that segments consist entirely of batches, apart from padding that the recovery point has not passed, and
+/// that every index entry points to a batch.
 fn check_indexes(bench: &Bench) {
-    let active = bench.files().into_iter().map(|(name, _)| name).filter(|name| name.ends_with(".log")).max();
     for (name, _) in bench.files() {
         let Some(stem) = name.strip_suffix(".log") else { continue };
         let base: i64 = stem.parse().unwrap();
@@ -204,7 +203,11 @@ fn check_indexes(bench: &Bench) {
         let mut by_position = BTreeMap::new();
         let log = Bytes::from(content(bench, &name));
         let is_padding = |at: usize| log.len() - at < ALIGNMENT && log[at..].iter().all(|byte| *byte == 0);
-        while at < log.len() && !(active.as_ref() == Some(&name) && is_padding(at)) {
+        let is_open_to_recovery = |(offsets, _): &(std::ops::Range<i64>, u64)| {
+            offsets.start == base && offsets.end >= bench.log.recovery_point()
+        };
+        let may_be_padded = bench.log.segment_spans().iter().any(is_open_to_recovery);
+        while at < log.len() && !(may_be_padded && is_padding(at)) {
             let header = BatchHeader::parse(&log[at..]).unwrap_or_else(|error| panic!("{name} at {at}: {error}"));
             by_position.insert(at as i64, header);
             at += header.size();

@@ -7,6 +7,7 @@ use std::{
 };
 
 use goatq_protocol::record::BatchOptions;
+use goatq_storage::commit::group_commit::Syncable;
 use goatq_storage::commit::journal::JournalLimits;
 use goatq_storage::config::{CacheLimits, LogConfig};
 use goatq_storage::io::direct::ALIGNMENT;
@@ -100,16 +101,32 @@ fn a_clean_shutdown_trims_the_padding() {
 }
 
 #[test]
-fn sealed_segments_have_no_padding() {
-    let bench = setup(LogConfig { segment_bytes: 10_000, ..LogConfig::default() });
-    for _ in 0..3 {
+fn maintenance_a_checkpoint_or_recovery_trims_a_sealed_segment() {
+    let steps: [fn(Bench) -> Bench; 4] = [
+        |bench| {
+            bench.log.upkeep();
+            bench
+        },
+        |bench| {
+            bench.checkpoint();
+            bench.reopen(End::Crash).unwrap()
+        },
+        |bench| bench.reopen(End::Crash).unwrap(),
+        |bench| bench.reopen(End::Kill).unwrap(),
+    ];
+    for step in steps {
+        let bench = setup(LogConfig { segment_bytes: 10_000, ..LogConfig::default() });
         append(&bench, 6_000);
+        // The first segment ends exactly at the recovery point.
+        bench.checkpoint();
+        append(&bench, 6_000);
+        append(&bench, 6_000);
+        let sizes = Vec::from_iter(bench.log.segment_spans().into_iter().map(|(_, size)| size));
+        assert_eq!(lengths(&bench).0, [2 * ALIGNMENT as u64; 3], "a roll does not wait for a trim");
+        let bench = step(bench);
+        assert_eq!(lengths(&bench).0, [sizes[0], sizes[1], 2 * ALIGNMENT as u64]);
+        assert_eq!((bench.log.log_end_offset(), bench.log.loss(), bench.log.is_damaged()), (4, None, false));
     }
-    let (files, batches) = lengths(&bench);
-    let (active, sealed) = files.split_last().unwrap();
-    assert_eq!(sealed.len(), 2);
-    let active_bytes = batches - sealed.iter().sum::<u64>();
-    assert_eq!(*active, active_bytes.next_multiple_of(ALIGNMENT as u64));
 }
 
 #[test]

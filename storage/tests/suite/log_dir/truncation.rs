@@ -1,8 +1,11 @@
 //! Tests a crash at each disk operation of a truncation, and of the restart of a log at a new offset.
+//! Also tests what goes on meanwhile.
 
+use futures_util::FutureExt;
 use goatq_storage::config::CleanupPolicy;
 use goatq_storage::io::replace_file;
-use goatq_storage::log::CompactOptions;
+use goatq_storage::log::{CompactOptions, ViewError};
+use parking_lot::Mutex;
 
 use super::*;
 use crate::bench;
@@ -139,5 +142,77 @@ fn a_truncation_into_a_gap_around_the_log_start_survives_a_crash() {
         let offsets = (log.log_start_offset(), log.log_end_offset());
         assert!(matches!(offsets, (0, 7 | 13) | (9, 9)), "step {step}: {}", describe(&log));
         assert!(!log.is_damaged() && log.loss().is_none(), "step {step}: {}", describe(&log));
+    }
+}
+
+type Slot = Arc<Mutex<Option<Arc<Log>>>>;
+
+/// Calls `visit` before the first write or truncation of a segment file, once a log is in the returned slot.
+fn interrupted_by(sim: &SimDisk, visit: impl Fn(Arc<Log>) + Send + Sync + 'static) -> (Arc<dyn Disk>, Slot) {
+    let slot = Slot::default();
+    let armed = slot.clone();
+    let disk = hooked_disk::HookedDisk::new(sim.clone(), move |change, path| {
+        if change == hooked_disk::Change::Content && path.extension().is_some_and(|it| it == "log") {
+            let log = armed.lock().take();
+            log.into_iter().for_each(&visit);
+        }
+    });
+    (Arc::new(disk), slot)
+}
+
+#[test]
+fn a_read_waits_for_a_truncation_without_blocking_its_thread() {
+    let (sender, reads) = std::sync::mpsc::channel();
+    let (disk, slot) = interrupted_by(&SimDisk::new(1), move |log| {
+        assert!(!log.is_locked_for(std::time::Duration::ZERO));
+        assert_eq!((log.log_end_offset(), log.latest_epoch()), (END, Some(3)));
+        // This segment is already deleted.
+        let mut read = log.read(12, 1 << 20, END, true).unwrap().batches().boxed();
+        assert!((0..100).all(|_| read.as_mut().now_or_never().is_none()));
+        sender.send(read).unwrap();
+    });
+    let (_dir, log) = compacted(disk);
+    *slot.lock() = Some(log.clone());
+    log.truncate_to(7).unwrap();
+    assert!(matches!(bench::wait(reads.try_recv().unwrap()), Err(ViewError::LogChanged)));
+    assert!(!log.is_damaged());
+}
+
+#[test]
+fn an_append_during_the_trim_of_an_idle_log_survives() {
+    for seed in 0..10 {
+        let sim = SimDisk::new(seed);
+        let (dir, log) = open_on(Arc::new(sim.clone()));
+        fill(&dir, &log, 1);
+        sim.open(&log.dir().join(format!("{:020}.log", 0)), OpenMode::Write).unwrap().truncate(4096).unwrap();
+        let sim = sim.restart();
+        let (disk, slot) = interrupted_by(&sim, |log| assert_eq!(append(&log, b"meanwhile"), 1));
+        let (dir, log) = open_on(disk);
+        *slot.lock() = Some(log.clone());
+        dir.maintain(0).unwrap();
+        dir.maintain(0).unwrap();
+        commit(&dir);
+        assert_eq!(log.durable_end(), 2);
+        assert_eq!(open_on(Arc::new(sim.crash())).1.log_end_offset(), 2);
+    }
+}
+
+#[test]
+fn producer_state_is_replayed_only_if_its_recent_batches_are_all_truncated() {
+    for (end, is_replayed) in [(16, false), (15, true)] {
+        let disk = SimDisk::new(1);
+        let dir = open(&disk);
+        let config = LogConfig { index_interval_bytes: 1, ..LogConfig::default() };
+        let log = dir.open_log(LogRequest { config, ..request("t", 0) }, 0).unwrap();
+        fill(&dir, &log, END);
+        // Only a replay checks the records of the first batch.
+        let file = disk.open(&log.dir().join(format!("{:020}.log", 0)), OpenMode::Write).unwrap();
+        file.write_at(&[std::io::IoSlice::new(b"??")], 68).unwrap();
+        log.truncate_to(end.into()).unwrap();
+        assert_eq!(log.has_incomplete_producers(), is_replayed);
+        assert_eq!(append_sequence(&log, end - 1).unwrap(), i64::from(end - 1), "a duplicate");
+        assert!(matches!(append_sequence(&log, end + 1), Err(AppendError::OutOfOrderSequence { .. })));
+        append_sequence(&log, end).unwrap();
+        assert_eq!(log.log_end_offset(), i64::from(end + 1));
     }
 }

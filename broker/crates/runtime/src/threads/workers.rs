@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use goatq_storage::io::NoDiskWaits;
 use tokio::runtime::{Builder, Handle};
 use tokio_util::sync::CancellationToken;
 
@@ -69,7 +70,10 @@ impl Workers {
             handles.push(runtime.handle().clone());
             let stop = stop.clone();
             let thread = std::thread::Builder::new().name(format!("net-{number}"));
-            threads.push(thread.spawn(move || runtime.block_on(super::heap::collect_during(stop.cancelled())))?);
+            threads.push(thread.spawn(move || {
+                let _ban = NoDiskWaits::begin();
+                runtime.block_on(super::heap::collect_during(stop.cancelled()));
+            })?);
         }
         let sockets = handles.iter().map(|_| Arc::default()).collect();
         Ok((
