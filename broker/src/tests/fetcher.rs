@@ -377,6 +377,38 @@ async fn a_follower_fetches_one_response_ahead_and_acknowledges_only_what_is_dur
     node.shutdown().await;
 }
 
+#[tokio::test]
+async fn a_round_does_not_wait_for_a_partition_that_waits_for_its_disk() {
+    let dirs = [(); 2].map(|()| TempDir::new().expect("temp dir"));
+    let node = leader_with_lag(dirs[0].path(), "600000").await;
+    let mut follower = Follower::new(&node, dirs[1].path());
+    follower.parts.config.max_wait = TEST_TIMEOUT;
+    let partition = follower.partition.clone();
+    let followed = Followed::from([((partition.topic_id(), 0), partition.clone())]);
+    let mut fetcher = LeaderFetcher::new(follower.parts.clone(), LEADER, watch::channel(Arc::new(followed)).1);
+    let mut connection = follower.parts.peers.connect(LEADER).await.expect("connected");
+    produce(&node.node().partitions.get("t", 0).expect("led"), "a");
+    // The leader shares this thread, so it cannot respond before the switch has begun.
+    let mut round = Box::pin(fetcher.round(connection.as_mut(), Instant::now()));
+    assert!(round.as_mut().now_or_never().is_none());
+    let (steps, switch) = std::sync::mpsc::sync_channel(0);
+    let fail_slowly = move |_: &_| Err(steps.send(()).and_then(|()| steps.send(())));
+    tokio::task::spawn_blocking(move || partition.replace_log(fail_slowly, |_| ()));
+    switch.recv().expect("the switch begins");
+    round.await.expect("a response");
+    fetcher.round(connection.as_mut(), Instant::now()).await.expect("nothing to fetch");
+    assert_eq!(follower.partition.log_end_offset(), 0);
+    drop(switch);
+    let appended = async {
+        while follower.partition.log_end_offset() == 0 {
+            sleep(Duration::from_millis(5)).await;
+        }
+    };
+    tokio::time::timeout(TEST_TIMEOUT, appended).await.expect("the deferred records are appended");
+    follower.shutdown().await;
+    node.shutdown().await;
+}
+
 /// Wraps leader connections to count requests for partition 1.
 struct CountingPeers {
     peers: Arc<dyn Peers>,

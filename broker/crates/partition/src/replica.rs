@@ -1,4 +1,6 @@
 //! The follower side of a partition: what to fetch and how to apply the leader's responses.
+//!
+//! The holder of the follower lock may wait for the disk, so a network thread only tries to take it.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -7,9 +9,10 @@ use goatq_protocol::record::{Batch, split};
 use goatq_protocol::wire::Records;
 use goatq_storage::error::LogError;
 use goatq_storage::log::{AppendOptions, Log, LossKind, LossReport, Origin};
+use parking_lot::MutexGuard;
 
 use crate::replication::follower::{
-    BatchSpan, FetchPosition, FetchRejection, Follower, Halt, Progress, ReplicaLog, Step,
+    BatchSpan, FetchPosition, FetchRejection, Follower, Halt, Progress, ReplicaLog, Step, WouldBlock,
 };
 use crate::replication::log_end::{DivergedStep, Divergence};
 use crate::{LogEnd, Partition, ReplicaAppendError};
@@ -52,17 +55,28 @@ pub struct LeaderRecords {
 
 impl Partition {
     /// Returns the next fetch position. Returns `None` if this node is not a follower, is backing off after an error,
-    /// is switching its log, or has records that are not durable yet.
+    /// is truncating or switching its log, or has records that are not durable yet.
     pub fn next_fetch(&self, now: Duration) -> Option<FetchPosition> {
-        if self.is_failed() || self.is_switching() || self.is_blocked() {
-            return None;
+        self.try_next_fetch(now).unwrap_or(None)
+    }
+
+    /// Like [`Self::next_fetch`], but tells the caller when to ask again soon.
+    #[doc(hidden)]
+    pub fn try_next_fetch(&self, now: Duration) -> Result<Option<FetchPosition>, WouldBlock> {
+        if self.is_failed() || self.is_blocked() {
+            return Ok(None);
         }
+        let mut follower = self.follower.try_lock().ok_or(WouldBlock)?;
+        Ok(follower.as_mut().and_then(|follower| self.position_of(follower, now)))
+    }
+
+    fn position_of(&self, follower: &mut Follower, now: Duration) -> Option<FetchPosition> {
         let log = self.log();
-        let position = self.follower.lock().as_ref()?.next_fetch(&Replica(&log), now)?;
+        let position = follower.next_fetch(&Replica(&log), now)?;
         if let Some(end) = self.skippable_end(&position) {
             self.on_offset_moved(position, end);
             // The backoff makes the fetcher ask again.
-            self.follower.lock().as_mut()?.on_failure(now);
+            follower.on_failure(now);
             return None;
         }
         // The leader responds to DeleteRecords when all replicas report the new offset.
@@ -72,11 +86,11 @@ impl Partition {
     /// Returns the position and the durable end offset for a fetch during a sync. See [`Follower::fetch_ahead`].
     #[doc(hidden)]
     pub fn fetch_ahead(&self, previous: &FetchPosition, now: Duration) -> Option<(FetchPosition, i64)> {
-        if self.is_failed() || self.is_switching() || !self.can_store() {
+        if self.is_failed() || !self.can_store() {
             return None;
         }
         let log = self.log();
-        let (position, durable_end) = self.follower.lock().as_ref()?.fetch_ahead(previous, &Replica(&log), now)?;
+        let (position, durable_end) = self.follower.try_lock()?.as_ref()?.fetch_ahead(previous, &Replica(&log), now)?;
         Some((FetchPosition { log_start: log.saved_start_offset(), ..position }, durable_end))
     }
 
@@ -108,14 +122,11 @@ impl Partition {
 
     /// Returns when this follower's error backoff ends, if it is backing off.
     pub fn fetch_paused_until(&self) -> Option<Duration> {
-        if self.is_switching() || self.is_blocked() {
-            return None;
-        }
-        self.follower.lock().as_ref().and_then(Follower::paused_until)
+        self.follower.try_lock()?.as_ref().and_then(Follower::paused_until)
     }
 
     /// Appends the leader's records and adopts its high watermark and log start offset. Ignores responses to stale
-    /// requests.
+    /// requests. Blocks.
     ///
     /// # Errors
     /// See [`ReplicaAppendError`]. Corrupt data is never appended, and the fetch is retried after a backoff.
@@ -126,11 +137,48 @@ impl Partition {
         now: Duration,
         now_ms: i64,
     ) -> Result<(), ReplicaAppendError> {
+        self.apply_records(self.follower.lock(), requested, &response, self.batches_to_store(&response), now, now_ms)
+    }
+
+    /// Like [`Self::on_leader_records`], for a network thread.
+    #[doc(hidden)]
+    pub fn try_on_leader_records(
+        &self,
+        requested: &FetchPosition,
+        response: &LeaderRecords,
+        now: Duration,
+        now_ms: i64,
+    ) -> Result<Result<(), ReplicaAppendError>, WouldBlock> {
+        let batches = self.batches_to_store(response);
+        let may_restart_log = batches.iter().flatten().any(|batch| batch.header().base_offset < requested.offset);
+        if may_restart_log {
+            return Err(WouldBlock);
+        }
+        let guard = self.follower.try_lock().ok_or(WouldBlock)?;
+        Ok(self.apply_records(guard, requested, response, batches, now, now_ms))
+    }
+
+    /// Returns none if this replica cannot store them. The request then predates the shortage, or the leader is of a
+    /// release that always sends one batch.
+    fn batches_to_store(&self, response: &LeaderRecords) -> Result<Vec<Batch>, ReplicaAppendError> {
+        if response.records.is_empty() || !self.can_store() {
+            Ok(Vec::new())
+        } else {
+            verified_batches(response.records.clone())
+        }
+    }
+
+    fn apply_records(
+        &self,
+        mut guard: MutexGuard<'_, Option<Follower>>,
+        requested: &FetchPosition,
+        response: &LeaderRecords,
+        batches: Result<Vec<Batch>, ReplicaAppendError>,
+        now: Duration,
+        now_ms: i64,
+    ) -> Result<(), ReplicaAppendError> {
         self.leaders_high_watermark.store(response.high_watermark, Ordering::Relaxed);
-        // The request predates the shortage, or the leader is of a release that always sends one batch.
-        let drops_records = !response.records.is_empty() && !self.can_store();
-        let batches = if drops_records { Ok(Vec::new()) } else { verified_batches(response.records) };
-        let mut guard = self.follower.lock();
+        let drops_records = !response.records.is_empty() && batches.as_ref().is_ok_and(Vec::is_empty);
         let Some(follower) = guard.as_mut() else { return Ok(()) };
         let appended = batches
             .and_then(|batches| self.append_replicated(follower, requested, batches, response.log_start, now_ms));

@@ -29,8 +29,7 @@ use futures_util::FutureExt;
 use futures_util::future::join_all;
 use goatq_config::LiveConfig;
 use goatq_controller::format::Gate;
-use goatq_partition::replication::follower::FetchPosition;
-use goatq_partition::switch::SWITCH_CHECK_INTERVAL;
+use goatq_partition::replication::follower::{FetchPosition, WouldBlock};
 use goatq_partition::{Partition, PartitionRegistry};
 use goatq_protocol::ErrorCode;
 use goatq_protocol::PartitionId;
@@ -54,6 +53,7 @@ use crate::peers::{LeaderConnection, PeerError, Peers};
 use active::ActivePartitions;
 pub use assignment::ReplicaFetchers;
 use flow::{BUSY_INTERVAL, Flow, partition_share};
+use response::Responses;
 use session::{FetchSession, SessionDelta};
 
 /// Initial backoff after a connection failure or a rejected request; doubles up to `replica.fetch.backoff.ms`.
@@ -61,7 +61,7 @@ const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
 /// Minimum age of a connection before it is dropped to pick up new partitions. Limits reconnects when many partitions
 /// are assigned one by one.
 const MIN_CONNECTION_AGE: Duration = Duration::from_millis(100);
-/// Minimum sleep when there is nothing to fetch.
+/// Minimum sleep when there is nothing to fetch, and how often a partition is tried while another thread works on it.
 const MIN_BACKOFF: Duration = Duration::from_millis(5);
 
 /// Replica fetcher settings.
@@ -121,12 +121,23 @@ pub enum Round {
 
 type Positions = BTreeMap<PartitionId, FetchPosition>;
 
+/// What a round can fetch.
+#[derive(Default)]
+struct Fetchable {
+    positions: Positions,
+    /// Those of them that are not durable yet.
+    syncing: Vec<SyncingPartition>,
+    /// When the first of the other partitions may be ready.
+    resumes: Option<Duration>,
+}
+
 /// Fetches from one leader.
 pub struct LeaderFetcher {
     parts: FetcherParts,
     leader: i32,
     partitions: watch::Receiver<Arc<Followed>>,
     session: FetchSession,
+    responses: Responses,
     flow: Flow,
     /// The memory for fetching more than `replica.fetch.max.bytes` per partition, shared with one fetcher of each other
     /// leader. It is 0 if that key is set.
@@ -155,6 +166,7 @@ impl LeaderFetcher {
             false => live.machine().memory / 32 / u64::from(live.replica_fetchers()),
         };
         Self {
+            responses: Responses::new(parts.offload),
             parts,
             leader,
             partitions,
@@ -223,19 +235,17 @@ impl LeaderFetcher {
         let visited = active.partitions();
         self.wait_durable(visited).await;
         let now = self.parts.clock.monotonic();
-        let (mut fetch_positions, syncing) = self.fetch_positions(visited, now);
+        self.responses.forget_finished();
+        let Fetchable { positions: mut fetch_positions, syncing, resumes } = self.fetch_positions(visited, now);
         self.add_stall_notices(visited, &mut fetch_positions, now);
         self.may_fetch_ahead = false;
         if fetch_positions.is_empty() && active.is_all() {
             // All partitions are backing off; a new assignment may end that early.
-            let resumes = next_resumption(&followed, now);
             let backoff = self.cap_wait(resumes.map_or(self.parts.config.max_backoff, |at| at.saturating_sub(now)));
             let _ = tokio::time::timeout(backoff.max(MIN_BACKOFF), changed(&mut self.partitions)).await;
             return Ok(Round::Completed);
         }
-        // A request delayed at the leader holds up partitions whose backoff expires in the meantime. There are none if
-        // all partitions are in the request.
-        let resumes = if fetch_positions.len() == visited.len() { None } else { next_resumption(visited, now) };
+        // A request delayed at the leader holds up partitions whose backoff expires in the meantime.
         let max_wait = resumes.map_or(self.parts.config.max_wait, |at| self.parts.config.max_wait.min(at - now));
         let (awaited, wait_limit) = self.awaited_high_watermarks(visited, &fetch_positions);
         // A fetch ahead must not wait at the leader, because the acknowledgement has to follow it.
@@ -265,7 +275,7 @@ impl LeaderFetcher {
                     revisit.extend(topic.partitions.iter().map(|data| (topic.topic_id, data.partition_index)));
                 }
                 self.active = Some(active.narrow_to(revisit));
-                self.process_response(&followed, response).await;
+                self.process_response(&followed, response);
             }
             code => {
                 tracing::debug!(
@@ -289,23 +299,30 @@ impl LeaderFetcher {
         ActivePartitions::for_round(self.active.take(), followed, now)
     }
 
-    /// Returns the positions to fetch now and those that are not durable yet. Skips partitions that exceed the
-    /// replication throttle.
-    fn fetch_positions(&self, followed: &Followed, now: Duration) -> (Positions, Vec<SyncingPartition>) {
+    /// Returns the positions to fetch now. Skips partitions that exceed the replication throttle.
+    fn fetch_positions(&self, followed: &Followed, now: Duration) -> Fetchable {
         let exceeded = self.parts.throttles.follower().is_exceeded(now);
         let is_held_back =
             |partition: &Partition| exceeded && self.is_throttled(partition) && partition.lag() != Some(0);
-        let unthrottled = followed.iter().filter(|(_, partition)| !is_held_back(partition));
-        let mut syncing = Vec::new();
-        let positions = unthrottled.filter_map(|(key, partition)| {
-            if let Some(position) = partition.next_fetch(now) {
-                return Some((*key, position));
-            }
-            let (position, durable_end) = partition.fetch_ahead(&self.ahead_of(*key, partition)?, now)?;
-            syncing.push(SyncingPartition { topic_id: key.0, partition: key.1, durable_end });
-            Some((*key, position))
-        });
-        (positions.collect(), syncing)
+        let mut fetchable = Fetchable::default();
+        for (key, partition) in followed.iter().filter(|(_, partition)| !is_held_back(partition)) {
+            let next = if self.responses.is_deferred(key) { Err(WouldBlock) } else { partition.try_next_fetch(now) };
+            let ahead = || {
+                let (position, durable_end) = partition.fetch_ahead(&self.ahead_of(*key, partition)?, now)?;
+                fetchable.syncing.push(SyncingPartition { topic_id: key.0, partition: key.1, durable_end });
+                Some(position)
+            };
+            let resumes = match next.map(|next| next.or_else(ahead)) {
+                Ok(Some(position)) => {
+                    fetchable.positions.insert(*key, position);
+                    continue;
+                }
+                Ok(None) => partition.fetch_paused_until().filter(|at| *at > now),
+                Err(WouldBlock) => Some(now + MIN_BACKOFF),
+            };
+            fetchable.resumes = fetchable.resumes.into_iter().chain(resumes).min();
+        }
+        fetchable
     }
 
     /// Returns a partition's position in the last request, if the next request may fetch ahead of its response.
@@ -365,8 +382,8 @@ impl LeaderFetcher {
             let is_new = |(key, partition): (&PartitionId, &Arc<Partition>)| {
                 let requested = self.session.requested(*key).map(|requested| requested.leader_epoch);
                 let is_syncing = || partition.has_undurable() && !self.stalled.contains(key);
-                let is_fetchable = || is_syncing() || partition.next_fetch(now).is_some();
-                requested != Some(partition.leader_epoch()) && is_fetchable()
+                let is_fetchable = || is_syncing() || partition.try_next_fetch(now) != Ok(None);
+                requested != Some(partition.leader_epoch()) && !self.responses.is_deferred(key) && is_fetchable()
             };
             if followed.iter().any(is_new) {
                 return sleep_until(keep_until).await;
@@ -423,11 +440,10 @@ impl LeaderFetcher {
     }
 
     /// Appends the records in a response.
-    async fn process_response(&mut self, followed: &Followed, response: FetchResponse) {
+    fn process_response(&mut self, followed: &Followed, response: FetchResponse) {
         let now = self.parts.clock.monotonic();
         let now_ms = self.parts.clock.wall_ms();
         let mut total_bytes = 0;
-        let mut rejected = Vec::new();
         for topic in response.responses {
             for data in topic.partitions {
                 let key = (topic.topic_id, data.partition_index);
@@ -437,15 +453,9 @@ impl LeaderFetcher {
                 let bytes = data.records.as_ref().map_or(0, Records::len);
                 total_bytes += bytes;
                 self.record_bytes_in(partition, bytes, now);
-                if partition.is_switching() {
-                    // In this session, the leader would not repeat the offsets of the dropped response.
-                    self.session.reset();
-                } else {
-                    rejected.extend(response::apply(partition, requested, data, now, now_ms));
-                }
+                self.responses.apply(partition, requested, data, now, now_ms);
             }
         }
-        response::apply_rejections(rejected, now, self.parts.offload).await;
         self.flow.on_response(total_bytes, usize::try_from(self.parts.config.partition_bytes).unwrap_or(0), now);
         self.may_fetch_ahead = self.flow.has_backlog() && self.parts.applied.image().features.allows(Gate::FetchAhead);
     }
@@ -491,14 +501,6 @@ async fn changed(partitions: &mut watch::Receiver<Arc<Followed>>) {
     if partitions.changed().await.is_err() {
         std::future::pending::<()>().await;
     }
-}
-
-/// Returns when the first of the partitions that back off or switch their log may be fetched again.
-fn next_resumption(followed: &Followed, now: Duration) -> Option<Duration> {
-    let resumes = |partition: &Arc<Partition>| {
-        if partition.is_switching() { Some(now + SWITCH_CHECK_INTERVAL) } else { partition.fetch_paused_until() }
-    };
-    followed.values().filter_map(resumes).filter(|at| *at > now).min()
 }
 
 /// Returns the partitions whose log start offset is beyond the saved one, which they report.

@@ -125,6 +125,11 @@ pub enum Halt {
     },
 }
 
+/// A call has done nothing, because it would have to wait for the disk or for the follower lock.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct WouldBlock;
+
 /// The offset changes after an append.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Progress {

@@ -1,73 +1,109 @@
 //! Converts one partition of a leader's fetch response into a follower event.
+//!
+//! An event that may wait for the disk is *deferred* to a blocking thread. The fetcher goes on without that partition.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::{StreamExt, stream};
+use bytes::Bytes;
 use goatq_partition::replication::follower::{FetchPosition, FetchRejection};
-use goatq_partition::{LeaderRecords, Partition};
-use goatq_protocol::ErrorCode;
+use goatq_partition::{LeaderRecords, Partition, ReplicaAppendError};
 use goatq_protocol::message::fetch::PartitionData;
+use goatq_protocol::{ErrorCode, PartitionId};
 use goatq_runtime::telemetry::log_limiter::log_limited;
 use goatq_runtime::threads::offload::Offload;
+use tokio::sync::Semaphore;
+use tokio_util::task::AbortOnDropHandle;
 
 /// Each truncation takes several syncs and a blocking thread. One after another on a busy disk, those of a change of
 /// leader would keep the follower from fetching until it left the ISR.
-const CONCURRENT_REJECTIONS: usize = 32;
+const CONCURRENT_EVENTS: usize = 32;
 
-/// A partition for which the leader has sent an error or a diverging epoch.
-pub(super) struct Rejected {
-    partition: Arc<Partition>,
-    requested: FetchPosition,
-    rejection: FetchRejection,
+/// Passes responses to the followers.
+pub(super) struct Responses {
+    offload: Offload,
+    threads: Arc<Semaphore>,
+    /// At most one event per partition, because it is not fetched meanwhile.
+    deferred: BTreeMap<PartitionId, AbortOnDropHandle<()>>,
 }
 
-/// Passes records to the follower. A rejection is left for [`apply_rejections`].
-pub(super) fn apply(
-    partition: &Arc<Partition>,
-    requested: FetchPosition,
-    data: PartitionData,
-    now: Duration,
-    now_ms: i64,
-) -> Option<Rejected> {
-    if requested.offset < 0 || partition.is_blocked() {
-        return None;
+impl Responses {
+    pub(super) fn new(offload: Offload) -> Self {
+        Self { offload, threads: Arc::new(Semaphore::new(CONCURRENT_EVENTS)), deferred: BTreeMap::new() }
     }
-    if data.error_code == ErrorCode::OffsetMovedToTieredStorage.code() {
-        partition.on_offset_moved(requested, data.log_start_offset);
+
+    pub(super) fn is_deferred(&self, key: &PartitionId) -> bool {
+        self.deferred.contains_key(key)
     }
-    let Some(rejection) = rejection(partition, &data) else {
+
+    pub(super) fn forget_finished(&mut self) {
+        self.deferred.retain(|_, task| !task.is_finished());
+    }
+
+    pub(super) fn apply(
+        &mut self,
+        partition: &Arc<Partition>,
+        requested: FetchPosition,
+        data: PartitionData,
+        now: Duration,
+        now_ms: i64,
+    ) {
+        if requested.offset < 0 || partition.is_blocked() {
+            return;
+        }
+        if data.error_code == ErrorCode::OffsetMovedToTieredStorage.code() {
+            partition.on_offset_moved(requested, data.log_start_offset);
+        }
+        if let Some(rejection) = rejection(partition, &data) {
+            return self.defer(partition.clone(), move |partition| reject(partition, &requested, rejection, now));
+        }
         let fetched = LeaderRecords {
             records: data.records.unwrap_or_default(),
             high_watermark: data.high_watermark,
             log_start: data.log_start_offset,
         };
-        if let Err(error) = partition.on_leader_records(&requested, fetched, now, now_ms) {
-            log_limited!(partition.log_limiter, error, ?partition, offset = requested.offset, %error, "failed to append records fetched from the leader");
+        match partition.try_on_leader_records(&requested, &fetched, now, now_ms) {
+            Ok(result) => report_append(partition, &requested, result),
+            Err(_) => {
+                // The records must not keep the whole response in memory.
+                let records = Bytes::copy_from_slice(&fetched.records.into_bytes()).into();
+                let fetched = LeaderRecords { records, ..fetched };
+                self.defer(partition.clone(), move |partition| {
+                    report_append(partition, &requested, partition.on_leader_records(&requested, fetched, now, now_ms));
+                });
+            }
         }
-        return None;
-    };
-    Some(Rejected { partition: partition.clone(), requested, rejection })
-}
+    }
 
-pub(super) async fn apply_rejections(rejected: Vec<Rejected>, now: Duration, offload: Offload) {
-    if !rejected.is_empty() {
-        stream::iter(rejected)
-            .for_each_concurrent(CONCURRENT_REJECTIONS, |one| apply_rejection(one, now, offload))
-            .await;
+    fn defer(&mut self, partition: Arc<Partition>, event: impl FnOnce(&Partition) + Send + 'static) {
+        let key = (partition.topic_id(), partition.index());
+        let offload = self.offload;
+        let threads = self.threads.clone();
+        let task = async move {
+            let _thread = threads.acquire().await;
+            let replica = partition.clone();
+            tokio::select! {
+                biased;
+                () = offload.run(move || event(&replica)) => {}
+                // The partitions of other disks need their turns.
+                () = until_blocked(&partition) => {}
+            }
+        };
+        self.deferred.insert(key, AbortOnDropHandle::new(tokio::spawn(task)));
     }
 }
 
-async fn apply_rejection(Rejected { partition, requested, rejection }: Rejected, now: Duration, offload: Offload) {
-    // A truncation on a hung disk would hold up the fetcher's other partitions.
-    let rejection = if partition.is_stalled() { FetchRejection::Failed } else { rejection };
-    let replica = partition.clone();
-    let result = tokio::select! {
-        biased;
-        result = offload.run(move || replica.on_fetch_rejected(&requested, rejection, now)) => result,
-        () = until_blocked(&partition) => return,
-    };
+fn report_append(partition: &Partition, requested: &FetchPosition, result: Result<(), ReplicaAppendError>) {
     if let Err(error) = result {
+        log_limited!(partition.log_limiter, error, ?partition, offset = requested.offset, %error, "failed to append records fetched from the leader");
+    }
+}
+
+fn reject(partition: &Partition, requested: &FetchPosition, rejection: FetchRejection, now: Duration) {
+    // A truncation on a hung disk would keep its thread.
+    let rejection = if partition.is_stalled() { FetchRejection::Failed } else { rejection };
+    if let Err(error) = partition.on_fetch_rejected(requested, rejection, now) {
         log_limited!(partition.log_limiter, error, ?partition, offset = requested.offset, %error, "failed to truncate the follower log to match the leader");
     }
 }
