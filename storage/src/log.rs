@@ -40,8 +40,8 @@ use parking_lot::{Condvar, Mutex};
 use tokio::sync::Notify;
 
 pub use crate::types::{
-    AbortedTxn, AppendOptions, Appended, Checkpoints, Cleanable, CompactOptions, Compacted, OpenOptions, Origin,
-    ProducerInfo, Retained, TimestampOffset,
+    AbortedTxn, AppendOptions, AppendSource, Appended, Checkpoints, Cleanable, CompactOptions, Compacted, OpenOptions,
+    Origin, ProducerInfo, Retained, TimestampOffset, WriteOptions,
 };
 pub use cleanup::thin::Thinning;
 pub(crate) use damage::aside::awaits_operator;
@@ -239,7 +239,7 @@ impl Log {
     /// durable end may already have advanced on return.
     pub fn append(&self, batches: Vec<Batch>, options: AppendOptions) -> Result<Appended, AppendError> {
         self.make_room_without_waiting(options.origin)?;
-        self.append_batches(batches, options)
+        self.append_batches(batches, options.into())
     }
 
     /// Returns the first readable offset.

@@ -28,6 +28,32 @@ pub struct AppendOptions {
     pub now_ms: i64,
 }
 
+/// An [`Origin`] with the cases that the released type cannot gain.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AppendSource {
+    Client,
+    /// A client whose new records have the sequence numbers of its last batch. Only those are not validated.
+    ClientReusingSequence,
+    Coordinator,
+    Replication,
+}
+
+impl AppendSource {
+    pub(crate) fn is_client(self) -> bool {
+        matches!(self, Self::Client | Self::ClientReusingSequence)
+    }
+}
+
+/// [`AppendOptions`] with an [`AppendSource`].
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug)]
+pub struct WriteOptions {
+    pub leader_epoch: i32,
+    pub origin: AppendSource,
+    pub now_ms: i64,
+}
+
 /// The result of an append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Appended {

@@ -20,7 +20,7 @@ use goatq_protocol::record::BatchHeader;
 pub(crate) use self::batches::RecentBatches;
 use super::account::ProducerAccount;
 use crate::error::AppendError;
-use crate::types::{AbortedTxn, Origin, ProducerInfo};
+use crate::types::{AbortedTxn, AppendSource, ProducerInfo};
 
 /// The number of batches retained per producer for duplicate detection.
 pub(crate) const RETAINED_BATCHES: usize = 5;
@@ -192,7 +192,7 @@ pub(crate) struct ProducerState {
 /// Validates batches against the state and collects their changes, without applying them.
 pub(crate) struct AppendValidator<'a> {
     state: &'a ProducerState,
-    origin: Origin,
+    origin: AppendSource,
     changes: Changes,
 }
 
@@ -238,7 +238,7 @@ impl AppendValidator<'_> {
     pub(crate) fn finish(self) -> Changes {
         let epoch_before = |id: &i64| self.state.producers.get(id).map(|producer| producer.epoch);
         debug_assert!(
-            self.origin != Origin::Client
+            !self.origin.is_client()
                 || self.changes.producers.iter().all(|(id, new)| epoch_before(id) <= Some(new.epoch)),
             "a client never lowers a producer's epoch"
         );
@@ -246,17 +246,17 @@ impl AppendValidator<'_> {
     }
 }
 
-fn add_data(producer: &mut Producer, header: &BatchHeader, origin: Origin) -> Result<(), AppendError> {
-    if origin != Origin::Replication {
+fn add_data(producer: &mut Producer, header: &BatchHeader, origin: AppendSource) -> Result<(), AppendError> {
+    if origin != AppendSource::Replication {
         producer.check_epoch(header)?;
     }
-    if origin == Origin::Client {
+    if origin == AppendSource::Client {
         if header.base_sequence < 0 || header.producer_epoch < 0 {
             return Err(AppendError::Malformed("producer ID is set but the epoch or sequence is missing"));
         }
         producer.check_sequence(header)?;
     }
-    if origin != Origin::Replication && producer.txn_first_offset.is_some() && !header.is_transactional() {
+    if origin != AppendSource::Replication && producer.txn_first_offset.is_some() && !header.is_transactional() {
         return Err(AppendError::InvalidTxnState { producer_id: header.producer_id });
     }
     producer.begin_epoch(header.producer_epoch);
@@ -271,10 +271,10 @@ fn end_txn(
     producer: &mut Producer,
     header: &BatchHeader,
     marker: EndMarker,
-    origin: Origin,
+    origin: AppendSource,
 ) -> Result<Option<CompletedTxn>, AppendError> {
     let producer_id = header.producer_id;
-    if origin != Origin::Replication {
+    if origin != AppendSource::Replication {
         producer.check_epoch(header)?;
         if marker.coordinator_epoch < producer.coordinator_epoch {
             let got = marker.coordinator_epoch;
@@ -320,7 +320,7 @@ impl ProducerState {
     }
 
     /// Starts validating the batches of one append.
-    pub(crate) fn stage(&self, origin: Origin) -> AppendValidator<'_> {
+    pub(crate) fn stage(&self, origin: AppendSource) -> AppendValidator<'_> {
         AppendValidator { state: self, origin, changes: Changes::default() }
     }
 
@@ -374,7 +374,7 @@ impl ProducerState {
 
     /// Applies a batch from the log during recovery. Returns the transaction that it aborts, if any.
     pub(crate) fn replay(&mut self, header: &BatchHeader, marker: Option<EndMarker>) -> Option<AbortedTxn> {
-        let mut stage = self.stage(Origin::Replication);
+        let mut stage = self.stage(AppendSource::Replication);
         // Replicated batches are never rejected.
         stage.add(header, marker).ok()?;
         let changes = stage.finish();

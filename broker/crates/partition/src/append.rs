@@ -8,7 +8,7 @@ use goatq_protocol::record::{Batch, BatchHeader, split};
 use goatq_protocol::wire::Records;
 use goatq_runtime::purgatory::{OffsetGate, Purgatory, Signal};
 use goatq_runtime::resources::{Exhausted, Holder};
-use goatq_storage::log::{AppendOptions, Origin};
+use goatq_storage::log::{AppendSource, Origin, WriteOptions};
 use goatq_storage::transaction::VerificationGuard;
 
 use crate::replication::leader::Leader;
@@ -60,12 +60,11 @@ impl BatchSource {
         matches!(self, Self::Client | Self::ClientReusingSequence { .. })
     }
 
-    /// Selects the log's checks. [`Origin`] is released and cannot grow, so a reused sequence gets those of a
-    /// coordinator: the producer's epoch and transaction, but not its sequence.
-    fn log_checks(self) -> Origin {
+    fn origin(self) -> AppendSource {
         match self {
-            Self::Client => Origin::Client,
-            Self::ClientReusingSequence { .. } | Self::Coordinator => Origin::Coordinator,
+            Self::Client => AppendSource::Client,
+            Self::ClientReusingSequence { .. } => AppendSource::ClientReusingSequence,
+            Self::Coordinator => AppendSource::Coordinator,
         }
     }
 }
@@ -203,8 +202,8 @@ impl Partition {
                 return Err(AppendError::NotLeader);
             }
         }
-        let origin = source.log_checks();
-        let appended = self.log().append(vec![batch], AppendOptions { leader_epoch: epoch, origin, now_ms })?;
+        let origin = source.origin();
+        let appended = self.log().append_batches(vec![batch], WriteOptions { leader_epoch: epoch, origin, now_ms })?;
         if !alone {
             self.log_end.advance(self.log().log_end_offset());
         }
@@ -234,6 +233,7 @@ impl Partition {
         guard: Option<VerificationGuard>,
         now_ms: i64,
     ) -> Result<Appended, InternalAppendError> {
+        self.log().make_room_without_waiting(Origin::Coordinator).map_err(AppendError::from)?;
         self.append_internal_within(self.config().max_message_bytes, batch, guard, now_ms)
     }
 

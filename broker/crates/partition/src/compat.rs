@@ -6,7 +6,7 @@ use bytes::Bytes;
 use goatq_protocol::record::BatchHeader;
 use goatq_protocol::wire::Records;
 use goatq_storage::error::LogError;
-use goatq_storage::log::AbortedTxn;
+use goatq_storage::log::{AbortedTxn, Origin};
 
 use crate::fetch::FetchState;
 use crate::fetch::planner::Isolation;
@@ -59,6 +59,7 @@ impl Partition {
         if let Some(leader_epoch) = self.permits.lock().handover.filter(|epoch| self.leads_in(*epoch)) {
             return Err(AppendError::HandsOver { leader_epoch });
         }
+        self.log().make_room_without_waiting(Origin::Client)?;
         let header = records.as_ref().and_then(|records| BatchHeader::parse(records.chunks().first()?).ok());
         let may_be_retry = header.is_some_and(|header| self.is_sequence_used(&header));
         let pace = if may_be_retry { ValidationMode::Thorough } else { options.pace };

@@ -10,7 +10,7 @@ use goatq_protocol::record::{Batch, TimestampType, control};
 
 use crate::io::waits::AllowedWait;
 use crate::log::state::State;
-use crate::log::{AbortedTxn, AppendOptions, Appended, Log, Origin};
+use crate::log::{AbortedTxn, AppendSource, Appended, Log, WriteOptions};
 use crate::{
     cache::tail::Held,
     error::AppendError,
@@ -40,11 +40,9 @@ pub(in crate::log) fn end_marker(batch: &Batch) -> Option<EndMarker> {
 }
 
 impl Log {
-    pub(in crate::log) fn append_batches(
-        &self,
-        batches: Vec<Batch>,
-        options: AppendOptions,
-    ) -> Result<Appended, AppendError> {
+    /// Like [`Self::append`], for a writer that has [waited for room](Self::wait_for_room).
+    #[doc(hidden)]
+    pub fn append_batches(&self, batches: Vec<Batch>, options: WriteOptions) -> Result<Appended, AppendError> {
         let _work = self.health().stall().begin_work();
         let mut after_unlock = AfterUnlock::default();
         let result = {
@@ -61,7 +59,7 @@ impl Log {
         if after_unlock.bytes > 0 {
             self.health().appended(after_unlock.bytes);
         }
-        if after_unlock.has_more_producers && options.origin != Origin::Client {
+        if after_unlock.has_more_producers && !options.origin.is_client() {
             self.resources.enforce_producer_limit();
         }
         if after_unlock.sweep {
@@ -74,18 +72,18 @@ impl Log {
         &self,
         state: &mut State,
         mut batches: Vec<Batch>,
-        options: AppendOptions,
+        options: WriteOptions,
         after_unlock: &mut AfterUnlock,
     ) -> Result<Appended, AppendError> {
         self.check_append(state, &batches, options.origin)?;
         let base_offset = match options.origin {
-            Origin::Replication => batches[0].header().base_offset,
+            AppendSource::Replication => batches[0].header().base_offset,
             _ => state.end,
         };
         let mut rest = &mut batches[..];
         while !rest.is_empty() {
             let mut count = rest.len();
-            if options.origin == Origin::Replication {
+            if options.origin == AppendSource::Replication {
                 if let Some(filler) = filler_before(state, &rest[0])? {
                     self.append_run(state, &mut [filler], options, after_unlock)?;
                 }
@@ -99,7 +97,7 @@ impl Log {
         }
         let last = batches.last().expect("empty appends are rejected earlier").header();
         let has_append_time =
-            options.origin != Origin::Replication && last.timestamp_type() == TimestampType::LogAppendTime;
+            options.origin != AppendSource::Replication && last.timestamp_type() == TimestampType::LogAppendTime;
         Ok(Appended {
             base_offset,
             last_offset: last.last_offset(),
@@ -110,7 +108,7 @@ impl Log {
     }
 
     /// Runs the checks that do not depend on the content of the batches.
-    fn check_append(&self, state: &State, batches: &[Batch], origin: Origin) -> Result<(), AppendError> {
+    fn check_append(&self, state: &State, batches: &[Batch], origin: AppendSource) -> Result<(), AppendError> {
         if self.health().is_poisoned() {
             return Err(AppendError::Poisoned);
         }
@@ -120,14 +118,14 @@ impl Log {
         if batches.is_empty() {
             return Err(AppendError::Malformed("no batches"));
         }
-        if (origin == Origin::Client && !self.health().has_space()) || state.staging.is_out_of_space() {
+        if (origin.is_client() && !self.health().has_space()) || state.staging.is_out_of_space() {
             return Err(AppendError::OutOfSpace);
         }
         let sizes = batches.iter().map(|batch| batch.size() as u64);
         // The leader already accepted a replicated batch, possibly under another config. It only has to fit a 32-bit
         // position.
         let (size, limit) = match origin {
-            Origin::Replication => (sizes.max().unwrap_or(0), i32::MAX as u64),
+            AppendSource::Replication => (sizes.max().unwrap_or(0), i32::MAX as u64),
             _ => (sizes.sum(), state.config.segment_limit()),
         };
         if size > limit { Err(AppendError::TooLarge { size, limit }) } else { Ok(()) }
@@ -138,7 +136,7 @@ impl Log {
         &self,
         state: &mut State,
         run: &mut [Batch],
-        options: AppendOptions,
+        options: WriteOptions,
         after_unlock: &mut AfterUnlock,
     ) -> Result<Option<Appended>, AppendError> {
         let mut stage = state.producers.stage(options.origin);
@@ -335,8 +333,8 @@ fn to_append_error(error: io::Error) -> AppendError {
 }
 
 /// Assigns offsets and the leader epoch, or validates the offsets of a replicated batch.
-fn assign_offsets(batch: &mut Batch, next: i64, options: AppendOptions) -> Result<(), AppendError> {
-    if options.origin != Origin::Replication {
+fn assign_offsets(batch: &mut Batch, next: i64, options: WriteOptions) -> Result<(), AppendError> {
+    if options.origin != AppendSource::Replication {
         if batch.header().last_offset_delta < 0 {
             return Err(AppendError::Malformed("negative last offset delta"));
         }
@@ -354,9 +352,9 @@ fn assign_offsets(batch: &mut Batch, next: i64, options: AppendOptions) -> Resul
     Ok(())
 }
 
-fn find_duplicate(stage: &AppendValidator<'_>, batch: &Batch, origin: Origin, start: i64) -> Option<Appended> {
+fn find_duplicate(stage: &AppendValidator<'_>, batch: &Batch, origin: AppendSource, start: i64) -> Option<Appended> {
     let header = batch.header();
-    if origin != Origin::Client || !header.has_producer_id() || header.is_control() {
+    if origin != AppendSource::Client || !header.has_producer_id() || header.is_control() {
         return None;
     }
     let original = stage.duplicate(header)?;
