@@ -9,7 +9,7 @@ use goatq_controller::decide::log_starts::LogStart;
 use goatq_controller::planted::Planted;
 use goatq_protocol::Uuid;
 use goatq_runtime::purgatory::{Signal, Watcher};
-use parking_lot::MutexGuard;
+use goatq_storage::io::BriefGuard;
 
 use crate::LeaderError;
 use crate::disk::IsrSummary;
@@ -90,7 +90,9 @@ impl Partition {
             let high_watermark = self.high_watermark.reached();
             let follows = !leads && assignment.leader >= 0;
             if follows && self.context.planted.is_some_and(Planted::truncates_to_high_watermark) {
+                drop(leader);
                 let _ = self.log().truncate_to(high_watermark);
+                leader = self.leader.lock();
             }
             let backoff = self.context.fetch_backoff;
             let new = Follower::new(assignment.leader_epoch, high_watermark, backoff);
@@ -160,7 +162,7 @@ impl Partition {
     }
 
     /// Releases the leader lock, then applies the state machine's effects.
-    pub(crate) fn apply_effects(&self, leader: MutexGuard<'_, Option<Leader>>, effects: Option<Effects>) {
+    pub(crate) fn apply_effects(&self, leader: BriefGuard<'_, Option<Leader>>, effects: Option<Effects>) {
         drop(leader);
         let Some(Effects { high_watermark, proposal }) = effects else { return };
         self.publish(high_watermark);

@@ -26,7 +26,7 @@ mod read;
 pub mod registry;
 pub mod remote;
 mod repair;
-pub mod replica;
+mod replica;
 pub mod replication;
 mod retries;
 mod sequence_gaps;

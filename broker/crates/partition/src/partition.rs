@@ -27,6 +27,7 @@ use goatq_runtime::telemetry::metrics::replication::ReplicationCounts;
 use goatq_runtime::telemetry::metrics::topics::TopicCounts;
 use goatq_storage::config::Durability;
 use goatq_storage::error::LogError;
+use goatq_storage::io::BriefMutex;
 use goatq_storage::log::Log;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Notify, mpsc};
@@ -121,7 +122,7 @@ pub struct Partition {
     /// Orders the released [`Self::append_client`], which takes no permit, with [`Self::hand_over`].
     pub(crate) released_appends: RwLock<()>,
     /// `None` unless this node is the leader.
-    pub(crate) leader: Mutex<Option<Leader>>,
+    pub(crate) leader: BriefMutex<Option<Leader>>,
     pub(crate) is_leader: AtomicBool,
     pub(crate) leader_id: AtomicI32,
     pub(crate) leader_epoch: AtomicI32,
@@ -192,7 +193,7 @@ impl Partition {
             permits: Mutex::default(),
             permits_changed: Notify::new(),
             released_appends: RwLock::default(),
-            leader: Mutex::new(None),
+            leader: BriefMutex::new(None),
             memory: ProducerMemory::of(log.resources()).unwrap_or_default(),
             verification_guards: Mutex::default(),
             sequence_gaps: Mutex::default(),

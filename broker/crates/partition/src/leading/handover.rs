@@ -20,7 +20,6 @@ use crate::partition::Partition;
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a deposed leader waits to learn which records its successor has.
 const SUCCESSOR_TIMEOUT: Duration = Duration::from_secs(10);
-const LOCK_BACKOFF: Duration = Duration::from_millis(5);
 
 /// Withholds the permits of a partition's producers until it is dropped.
 struct Handover {
@@ -101,11 +100,6 @@ impl Partition {
         let outcome = async {
             while self.leader().0 >= 0 && !self.high_watermark.is_closed() && self.can_store() {
                 let log = self.log();
-                if log.is_locked_for(Duration::ZERO) {
-                    // A truncation holds the lock while it syncs.
-                    tokio::time::sleep(LOCK_BACKOFF).await;
-                    continue;
-                }
                 let watcher = self.high_watermark.wait_for(offset.saturating_add(1), &signal, &self.context.commits);
                 // The high watermark comes first, because only a record below it can no longer be replaced.
                 let is_committed = self.high_watermark() > offset;

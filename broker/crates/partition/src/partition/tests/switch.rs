@@ -14,7 +14,7 @@ fn a_leader_commits_during_a_switch_and_appends_after_it() {
     fixture.produce(batch(&["before"])).unwrap();
     std::thread::scope(|scope| {
         let replace = |_: &Arc<Log>| {
-            assert!(!partition.leader.is_locked(), "the commit thread and followers' fetches would block");
+            assert!(partition.leader.try_lock().is_some(), "the commit thread and followers' fetches would block");
             scope.spawn(|| assert_eq!(fixture.produce(batch(&["after"])).unwrap().base_offset, 1));
             fixture.sync();
             assert_eq!(partition.high_watermark(), 1);
