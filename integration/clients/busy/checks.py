@@ -1,6 +1,7 @@
 """Compares what the clients saw with what the logs hold."""
 
 import itertools
+import math
 from collections import Counter
 from collections.abc import Collection, Iterator
 from contextlib import closing
@@ -13,6 +14,8 @@ from clients.busy.loads import COMPACTED_KEYS, AppReader, Reader, Writer, number
 from clients.busy.testbed import MB, PARTITIONS, Testbed
 from launcher import TIMEOUT_S, check
 
+# Without acks=all, a change of leader may lose what the partition gets in this time.
+LOST_S = 5
 # For each partition, the number of the record at each offset.
 Logs = list[dict[int, int]]
 
@@ -75,12 +78,13 @@ def check_writer(writer: Writer, logs: Logs, starts: list[int], steady_ends: lis
         last = max((number for offset, number in log.items() if offset < steady_ends[partition]), default=-1)
         later.update(compare({n for n in expected if n > last}, [n for n in log.values() if n > last]))
     if offer.acks != "all":
-        row.allowed["lost"] = later["lost"]
+        per_change = math.ceil(LOST_S * offer.bytes_per_s / offer.record_bytes / PARTITIONS)
+        row.allowed["lost"] = min(later["lost"], leader_changes * per_change)
     if not offer.is_idempotent:
         # A request of librdkafka has up to 1 MB. One of Sarama can have all that waits.
         request = offer.backlog if offer.topic == "sarama" else MB // offer.record_bytes
-        row.allowed["duplicates"] = min(later["duplicates"], leader_changes * request)
-        row.allowed["reordered"] = later["reordered"]
+        for name in ("duplicates", "reordered"):
+            row.allowed[name] = min(later[name], leader_changes * request)
     return row
 
 

@@ -185,7 +185,6 @@ class Scenario:
         self.take_turns(self.operator.service, deadline, least)
         with self.noting_failure():
             self.wait_cleaned()
-        self.failures += self.operator.failures
         self.ended = time.monotonic()
 
     def wait_cleaned(self) -> None:
