@@ -74,7 +74,7 @@ impl Partition {
     /// Returns the committed records that a follower outside the ISR has yet to copy, if it can store them.
     pub fn backlog(&self) -> Option<i64> {
         let is_in_sync = self.isr_summary.lock().has_local;
-        if is_in_sync || !self.can_store() { None } else { self.lag().filter(|lag| *lag > 0) }
+        if is_in_sync || !self.can_store() { None } else { self.lag() }
     }
 
     /// Returns whether the retry storm is planted.

@@ -1,4 +1,4 @@
-//! Tells the operator when this node's replicas outside the ISR fall further behind. It slows nobody down.
+//! Tells the operator when this node's replicas outside the ISR do not gain. It slows nobody down.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,18 +16,19 @@ pub(super) const NOT_GAINING: &str = "its replicas outside the ISR are not gaini
 pub(super) struct BacklogWatch {
     backlogs: BTreeMap<PartitionId, i64>,
     sampled_at: Duration,
-    has_grown: bool,
+    is_stuck: bool,
 }
 
 impl BacklogWatch {
-    /// Takes the records that each such replica lacks. Returns whether their sum has grown in the last period.
-    pub(super) fn is_growing(&mut self, backlogs: BTreeMap<PartitionId, i64>, now: Duration) -> bool {
+    /// Takes the records that each such replica lacks. Returns whether their sum has failed to shrink for a period.
+    /// It stays at 0 below the minimum ISR, because nothing is committed.
+    pub(super) fn is_stuck(&mut self, backlogs: BTreeMap<PartitionId, i64>, now: Duration) -> bool {
         if backlogs.is_empty() || self.backlogs.is_empty() || now >= self.sampled_at + PERIOD {
             let changes = backlogs.iter().filter_map(|(key, backlog)| Some(backlog - self.backlogs.get(key)?));
-            let has_grown = changes.fold(0, i64::saturating_add) > 0;
-            *self = Self { backlogs, sampled_at: now, has_grown };
+            let is_stuck = changes.reduce(i64::saturating_add).is_some_and(|sum| sum >= 0);
+            *self = Self { backlogs, sampled_at: now, is_stuck };
         }
-        self.has_grown
+        self.is_stuck
     }
 }
 
@@ -47,9 +48,11 @@ mod tests {
             (20, &[40, 1000], false),
             (30, &[30, 1100], true),
             (31, &[], false),
+            (40, &[0], false),
+            (50, &[0], true),
         ] {
             let backlogs = (0..).zip(backlogs).map(|(index, backlog)| ((Uuid::ZERO, index), *backlog)).collect();
-            assert_eq!(watch.is_growing(backlogs, Duration::from_secs(second)), expected, "at {second} s");
+            assert_eq!(watch.is_stuck(backlogs, Duration::from_secs(second)), expected, "at {second} s");
         }
     }
 }

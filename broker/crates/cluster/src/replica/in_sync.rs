@@ -79,7 +79,7 @@ impl IsrUpdater {
                     backlogs.insert((partition.topic_id(), partition.index()), backlog);
                 }
             }
-            let problem = watch.is_growing(backlogs, self.clock.monotonic()).then(|| Problem::degraded(NOT_GAINING));
+            let problem = watch.is_stuck(backlogs, self.clock.monotonic()).then(|| Problem::degraded(NOT_GAINING));
             self.health.set_problems("partitions", Vec::from_iter(problem));
         }
     }
