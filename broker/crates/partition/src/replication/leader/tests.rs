@@ -65,7 +65,9 @@ fn a_follower_that_fetches_may_wait_for_its_turn_as_long_as_in_kafka() {
 
 #[test]
 fn a_follower_within_one_slow_response_of_the_high_watermark_joins() {
-    assert_eq!(first_proposal(&mut leader(&[1, 2]), 3, |end| [end - 10, end - 20]), Some((12, 3)));
+    assert_eq!(first_proposal(&mut leader(&[1, 2]), 2, |end| [end - 10, end - 20]), Some((8, 3)));
+    // It stays six seconds behind and never gains, so it has no capacity to spare.
+    assert_eq!(first_proposal(&mut leader(&[1, 2]), 3, |end| [end - 10, end - 20]), None);
     let mut behind = leader(&[1, 2]);
     assert_eq!(first_proposal(&mut behind, 1, |end| [end - 10, end - 90]), None);
 }
