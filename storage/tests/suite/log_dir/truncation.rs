@@ -171,7 +171,9 @@ fn a_read_waits_for_a_truncation_without_blocking_its_thread() {
         assert!((0..100).all(|_| read.as_mut().now_or_never().is_none()));
         sender.send(read).unwrap();
     });
-    let (_dir, log) = compacted(disk);
+    let (dir, log) = open_on(disk);
+    fill(&dir, &log, END);
+    dir.checkpoint(0).unwrap();
     *slot.lock() = Some(log.clone());
     log.truncate_to(7).unwrap();
     assert!(matches!(bench::wait(reads.try_recv().unwrap()), Err(ViewError::LogChanged)));
