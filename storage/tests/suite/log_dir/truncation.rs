@@ -163,7 +163,10 @@ fn interrupted_by(sim: &SimDisk, visit: impl Fn(Arc<Log>) + Send + Sync + 'stati
 #[test]
 fn a_read_waits_for_a_truncation_without_blocking_its_thread() {
     let (sender, reads) = std::sync::mpsc::channel();
-    let (disk, slot) = interrupted_by(&SimDisk::new(1), move |log| {
+    // After a restart, no record is in memory.
+    let sim = SimDisk::new(1);
+    drop(compacted(Arc::new(sim.clone())));
+    let (disk, slot) = interrupted_by(&sim.restart(), move |log| {
         assert!(!log.is_locked_for(std::time::Duration::ZERO));
         assert_eq!((log.log_end_offset(), log.latest_epoch()), (END, Some(3)));
         // This segment is already deleted.
@@ -171,9 +174,7 @@ fn a_read_waits_for_a_truncation_without_blocking_its_thread() {
         assert!((0..100).all(|_| read.as_mut().now_or_never().is_none()));
         sender.send(read).unwrap();
     });
-    let (dir, log) = open_on(disk);
-    fill(&dir, &log, END);
-    dir.checkpoint(0).unwrap();
+    let (_dir, log) = open_on(disk);
     *slot.lock() = Some(log.clone());
     log.truncate_to(7).unwrap();
     assert!(matches!(bench::wait(reads.try_recv().unwrap()), Err(ViewError::LogChanged)));
