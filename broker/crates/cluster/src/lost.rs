@@ -24,6 +24,9 @@ const ENDPOINT_GRACE_PERIOD: Duration = Duration::from_secs(3);
 /// A follower with a working link has fetched within this time. One that has not for twice as long is silent.
 const RECENT_FETCH: Duration = Duration::from_secs(2);
 
+/// By this time, a leader that no broker can reach has lost its leaderships.
+const FAILOVER_TIME: Duration = Duration::from_secs(16);
+
 /// Brokers that recently closed or refused a fetcher's connection. Clones share state. Holds at most one entry per
 /// broker.
 #[derive(Debug, Clone, Default)]
@@ -62,11 +65,15 @@ impl LostBrokers {
     }
 
     /// Checks a follower's report that it cannot reach this broker. One that still fetches fails only to open new
-    /// connections. If no other fetches either, this broker may be at fault, and needs its followers as successors.
+    /// connections. If no other fetches either, this broker may be at fault, and first keeps it as a successor.
     pub(crate) fn is_cut_off(&self, follower: i32) -> bool {
         let fetched = self.fetched.lock();
-        let is_silent = fetched.get(&follower).is_none_or(|at| at.elapsed() >= RECENT_FETCH * 2);
-        is_silent && fetched.values().any(|at| at.elapsed() < RECENT_FETCH)
+        let silence = fetched.get(&follower).map(Instant::elapsed);
+        if fetched.values().any(|at| at.elapsed() < RECENT_FETCH) {
+            silence.is_none_or(|silence| silence >= RECENT_FETCH * 2)
+        } else {
+            silence.is_some_and(|silence| silence >= FAILOVER_TIME)
+        }
     }
 
     /// Returns the brokers that have failed since the last call.
@@ -109,7 +116,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_follower_is_cut_off_only_if_it_is_silent_while_another_fetches() {
+    async fn a_silent_follower_is_cut_off_sooner_while_another_fetches() {
         let lost = LostBrokers::default();
         lost.record_fetch(2);
         tokio::time::advance(RECENT_FETCH).await;
@@ -119,6 +126,8 @@ mod tests {
         assert!(!lost.is_cut_off(2), "this broker may be the one that is cut off");
         lost.record_fetch(3);
         assert!(lost.is_cut_off(2) && !lost.is_cut_off(3));
+        tokio::time::advance(FAILOVER_TIME).await;
+        assert!(lost.is_cut_off(3));
     }
 
     #[tokio::test(start_paused = true)]
