@@ -297,10 +297,15 @@ impl Links {
         self.suspects = failures.targets();
     }
 
-    /// Returns the peers whose own reports say that they cannot reach `broker`.
+    /// Returns the peers whose own reports say that they cannot reach the current process of `broker`.
     pub(crate) fn cut_off_from(&self, broker: i32) -> impl Iterator<Item = i32> {
+        let epoch = if broker == self.local_id {
+            self.local.broker_epoch
+        } else {
+            self.peers.get(&broker).and_then(|peer| peer.report.as_ref()?.broker_epoch)
+        };
         self.current_reports()
-            .filter(move |(_, report)| report.unreachable_brokers.contains_key(&broker))
+            .filter(move |(_, report)| epoch.is_some() && report.unreachable_brokers.get(&broker) == epoch.as_ref())
             .map(|(id, _)| id)
     }
 
