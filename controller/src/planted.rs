@@ -61,9 +61,57 @@ pub enum Planted {
     /// A coordinator cannot load a batch that the tail cache holds in two buffers.
     #[cfg(feature = "planted")]
     SplitCoordinatorBatch,
+    /// Under `fsync-majority`, a leader commits what one replica has synced.
+    #[cfg(feature = "planted")]
+    OneSyncCommits,
+    /// Under `fsync-majority`, a crashed replica leads without comparing its log.
+    #[cfg(feature = "planted")]
+    LeadWithoutComparison,
+    /// A replica takes part in a comparison while it still follows the old leader, or still leads.
+    #[cfg(feature = "planted")]
+    UnfencedComparison,
+    /// A clean restart removes the mark of a replica that has crashed before.
+    #[cfg(feature = "planted")]
+    RestartClearsCrashMark,
 }
 
 impl Planted {
+    /// Whether one sync counts as a majority.
+    #[doc(hidden)]
+    pub fn commits_on_one_sync(self) -> bool {
+        #[cfg(feature = "planted")]
+        return self == Self::OneSyncCommits;
+        #[cfg(not(feature = "planted"))]
+        match self {}
+    }
+
+    /// Whether a crashed replica leads without comparing its log.
+    #[doc(hidden)]
+    pub fn skips_comparison(self) -> bool {
+        #[cfg(feature = "planted")]
+        return self == Self::LeadWithoutComparison;
+        #[cfg(not(feature = "planted"))]
+        match self {}
+    }
+
+    /// Whether a replica's log end counts before it has applied the epoch without a leader.
+    #[doc(hidden)]
+    pub fn compares_without_fence(self) -> bool {
+        #[cfg(feature = "planted")]
+        return self == Self::UnfencedComparison;
+        #[cfg(not(feature = "planted"))]
+        match self {}
+    }
+
+    /// Whether a clean restart removes a crash mark.
+    #[doc(hidden)]
+    pub fn clears_crash_mark_on_restart(self) -> bool {
+        #[cfg(feature = "planted")]
+        return self == Self::RestartClearsCrashMark;
+        #[cfg(not(feature = "planted"))]
+        match self {}
+    }
+
     /// Whether a read misses that retention deletes its segment.
     #[doc(hidden)]
     pub fn overlooks_retention(self) -> bool {
