@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
-/// Rare work that may wait for the disk anywhere.
+/// Rare work that may wait for the disk anywhere. The variant only tells the reader of a call why.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum AllowedWait {
     /// Removes what a failed write or roll has left, before the next append can follow it.
@@ -36,14 +36,14 @@ pub(crate) enum AllowedWait {
 thread_local! {
     /// The number of this thread's [`NoDiskWaits`].
     static BANS: Cell<usize> = const { Cell::new(0) };
-    static ALLOWED: Cell<Option<AllowedWait>> = const { Cell::new(None) };
+    static IS_ALLOWED: Cell<bool> = const { Cell::new(false) };
 }
 
 impl AllowedWait {
     pub(crate) fn run<T>(self, work: impl FnOnce() -> T) -> T {
-        let outer = ALLOWED.replace(Some(self));
+        let outer = IS_ALLOWED.replace(true);
         let result = work();
-        ALLOWED.set(outer);
+        IS_ALLOWED.set(outer);
         result
     }
 }
@@ -52,7 +52,7 @@ impl AllowedWait {
 #[track_caller]
 pub(super) fn assert_may_wait() {
     debug_assert!(
-        BANS.get() == 0 || ALLOWED.get().is_some(),
+        BANS.get() == 0 || IS_ALLOWED.get(),
         "a network thread, or the holder of a lock that it takes, waits for the disk"
     );
 }
