@@ -147,9 +147,10 @@ impl Connection {
     }
 
     async fn run(&mut self, stream: &mut Stream) -> CloseReason {
-        let shared = Arc::clone(&self.shared);
+        // Each poll locks the token, so the threads must not share it.
+        let drain = self.shared.drain.child_token();
         let (mut read, mut write) = stream.split();
-        let mut drained = pin!(shared.drain.cancelled());
+        let mut drained = pin!(drain.cancelled());
         let mut tick = pin!(tokio::time::sleep(self.tick_period()));
         let mut tick_is_short = self.is_busy();
         let mut gathered = false;

@@ -324,7 +324,7 @@ impl Acceptor {
         let handshakes = self.policy.as_ref().and_then(|policy| policy.handshakes.as_ref());
         let handshake = handshakes.map(|handshakes| handshakes.begin(id));
         let _listed = incoming.descriptor().map(|descriptor| state.workers.sockets(worker).list(descriptor, peer));
-        let task = ConnectionTask { slot, worker, kill: self.kill.clone(), _listed };
+        let task = ConnectionTask { slot, worker, kill: self.kill.child_token(), _listed };
         let memory =
             ConnectionMemory::new(&state.shared.memory, handshake.is_some(), state.limits.lock().is_exceeded());
         let task = Box::pin(task.run(handshake, incoming, info, memory));
@@ -343,6 +343,7 @@ impl Acceptor {
 struct ConnectionTask {
     slot: Slot,
     worker: usize,
+    /// The connection's own token, because each poll locks it.
     kill: CancellationToken,
     _listed: Option<ListedSocket>,
 }
