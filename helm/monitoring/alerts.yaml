@@ -80,6 +80,14 @@ groups:
           summary: "{{ $labels.instance }} has a disk that does not complete writes."
           runbook_url: docs/operate/runbook.md#goatqdiskstalled
 
+      - alert: GoatQDiskSlow
+        expr: goatq_log_dir_slow{job=~".*goatq.*"} > 0
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "The disk of {{ $labels.dir }} on {{ $labels.instance }} is slow."
+          runbook_url: docs/operate/runbook.md#goatqdiskslow
+
       - alert: GoatQCorruption
         expr: >-
           increase(goatq_replication_healed_logs_total{job=~".*goatq.*"}[60m]) > 0

@@ -204,10 +204,31 @@ def test_alerts_use_existing_metrics(cluster):
             cluster.expect(name)
 
 
+def test_slow_disk_alert_names_only_the_directory_that_stays_slow(tmp_path):
+    series = [
+        {"series": f'goatq_log_dir_slow{{job="goatq", instance="{node}", dir="/data"}}', "values": values}
+        for node, values in {"sound": "0 0 0 0 0", "brief": "0 0 1 1 0", "slow": "0 1 1 1 0"}.items()
+    ]
+    alert = {
+        "exp_labels": {"job": "goatq", "instance": "slow", "dir": "/data", "severity": "warning"},
+        "exp_annotations": {
+            "summary": "The disk of /data on slow is slow.",
+            "runbook_url": "docs/operate/runbook.md#goatqdiskslow",
+        },
+    }
+    checks = [
+        {"alertname": "GoatQDiskSlow", "eval_time": "3m", "exp_alerts": [alert]},
+        {"alertname": "GoatQDiskSlow", "eval_time": "4m", "exp_alerts": []},
+    ]
+    test = {"interval": "1m", "input_series": series, "alert_rule_test": checks}
+    (tmp_path / "test.yaml").write_text(yaml.safe_dump({"rule_files": [str(ALERTS)], "tests": [test]}))
+    assert "SUCCESS" in run("promtool", "test", "rules", tmp_path / "test.yaml")
+
+
 def test_alerts_fire_for_growing_lag_a_stuck_queue_and_a_dead_broker(cluster):
     cluster.expect("sum(up) == 3")
-    # The disk of the machine that runs the test may really be low.
-    cluster.expect('absent(ALERTS{alertname!="GoatQDiskLow"})')
+    # The disk of the machine that runs the test may really be low or slow.
+    cluster.expect('absent(ALERTS{alertname!~"GoatQDiskLow|GoatQDiskSlow"})')
     cluster.goatq("topic delete dlq.jobs")
     cluster.goatq("topic produce jobs --value expired -H goatq-ttl-ms=0")
     producer = Producer({"bootstrap.servers": ",".join(cluster.kafka), "log_level": 2})

@@ -220,6 +220,7 @@ impl DirHealth {
     /// Records an append; call it for each one. Checks the free space every few MiB, with a system call of about a
     /// microsecond.
     pub fn appended(&self, bytes: u64) {
+        self.stall.on_append();
         let appended = self.appended.fetch_add(bytes, Ordering::Relaxed) + bytes;
         if appended >= self.check_interval.load(Ordering::Relaxed) {
             // Ignore a failed check. If the disk is full, the write itself will fail.

@@ -25,6 +25,7 @@ mod sasl;
 mod schemas;
 mod scrub;
 mod settings;
+mod slow_disk;
 mod spawn;
 mod sqs;
 pub mod start;

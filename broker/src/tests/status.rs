@@ -36,6 +36,33 @@ async fn status_and_health_report_a_full_disk_until_space_is_freed() {
 }
 
 #[tokio::test]
+async fn the_doctor_the_health_and_a_metric_name_a_slow_disk_until_it_recovers() {
+    // These have no block device, so the node leaves the verdict alone.
+    let dirs = "/simulated/a,/simulated/b";
+    let settings = [("node.id", "1"), ("log.dirs", dirs), ("listeners", "PLAINTEXT://127.0.0.1:0")];
+    let node = started(&settings, Arc::new(SimDisk::new(1))).await;
+    let admin = ClientArgs::local(node.addresses()["PLAINTEXT"].port()).connect().await.unwrap();
+    let names_disk = |text: &String| text.contains("disk slow: /simulated/b on node 1");
+    for is_slow in [true, false] {
+        node.node().directories.open()[1].health().stall().set_slow(is_slow);
+        let noticed = async {
+            while node.health().problems().iter().any(names_disk) != is_slow {
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+        };
+        timeout(Duration::from_secs(60), noticed).await.unwrap();
+        assert!(!node.health().is_blocked());
+        let findings = admin.doctor().await.unwrap();
+        assert_eq!(findings.iter().any(|it| it.check == "disks" && names_disk(&it.summary)), is_slow, "{findings:?}");
+        let metrics = node.node().metrics.encode(node.node().clock.monotonic()).unwrap();
+        for (dir, value) in [("a", 0), ("b", u8::from(is_slow))] {
+            assert!(metrics.contains(&format!("goatq_log_dir_slow{{dir=\"/simulated/{dir}\"}} {value}")), "{metrics}");
+        }
+    }
+    node.shutdown().await;
+}
+
+#[tokio::test]
 async fn a_node_reports_no_quorum_problem_that_has_ended() {
     let settings = [("node.id", "1"), ("log.dirs", "/data"), ("listeners", "PLAINTEXT://127.0.0.1:0")];
     let node = started(&settings, Arc::new(SimDisk::new(1))).await;

@@ -1,5 +1,5 @@
-//! The evidence that a directory's disk may hang, and the verdict. The broker samples the one and sets the other,
-//! because this crate has no clock.
+//! The evidence that a directory's disk may hang or be slow, and the verdicts. The broker samples the one and sets the
+//! others, because this crate has no clock.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
@@ -12,6 +12,8 @@ pub struct Stall {
     is_stalled: AtomicBool,
     is_suspended: AtomicBool,
     has_resumed: AtomicBool,
+    has_appends: AtomicBool,
+    is_slow: AtomicBool,
 }
 
 /// Counts as unfinished work on a disk until it is dropped.
@@ -63,6 +65,31 @@ impl Stall {
     #[doc(hidden)]
     pub fn set_resumed(&self, has_resumed: bool) {
         self.has_resumed.store(has_resumed, Ordering::Relaxed);
+    }
+
+    pub(super) fn on_append(&self) {
+        // Reading first lets the threads that append share the cache line.
+        if !self.has_appends.load(Ordering::Relaxed) {
+            self.has_appends.store(true, Ordering::Relaxed);
+        }
+    }
+
+    /// Returns whether the directory has taken records since the previous call. Supports a single caller.
+    #[doc(hidden)]
+    pub fn take_has_appends(&self) -> bool {
+        self.has_appends.swap(false, Ordering::Relaxed)
+    }
+
+    /// Returns whether the disk works, but often pauses. This is only reported.
+    #[doc(hidden)]
+    pub fn is_slow(&self) -> bool {
+        self.is_slow.load(Ordering::Relaxed)
+    }
+
+    /// Sets [`Stall::is_slow`].
+    #[doc(hidden)]
+    pub fn set_slow(&self, is_slow: bool) {
+        self.is_slow.store(is_slow, Ordering::Relaxed);
     }
 
     /// Sets [`Stall::is_stalled`].

@@ -12,10 +12,10 @@ use goatq_runtime::threads::offload::Offload;
 use goatq_runtime::threads::workers::Workers;
 use goatq_storage::log_dir::LogDir;
 
-use super::ballast;
 use super::device::Device;
 use super::start::StartupContext;
 use super::storage::OpenDirs;
+use super::{ballast, slow_disk};
 
 /// Starts watching, and returns the thread that does it.
 pub(super) fn start(starting: &StartupContext, dirs: &OpenDirs, workers: &Arc<Workers>) -> Background {
@@ -25,6 +25,11 @@ pub(super) fn start(starting: &StartupContext, dirs: &OpenDirs, workers: &Arc<Wo
     }
     if starting.offload == Offload::Threads {
         background = background.on_thread("disk-watch");
+        if !starting.config.stall_timeout().is_zero() {
+            for dir in dirs.all() {
+                background.spawn(slow_disk::watch(dir, starting.offload));
+            }
+        }
     }
     let threads = (background.clone(), starting.offload);
     let mut watch = StallWatch::new(dirs.all(), starting.config.stall_timeout(), workers.clone(), threads);
@@ -56,12 +61,9 @@ fn problems(node_id: i32, dirs: &OpenDirs, watch: &StallWatch) -> Vec<Problem> {
         false => "In-sync replicas take over its partitions",
     };
     let stalled = watch.suspended().map(|dir| {
-        let path = dir.path().display();
-        let folder = dir.commit().journal().and_then(|journal| journal.external_dir());
-        let journal = folder.map(|folder| format!(" or its journal {}", folder.display())).unwrap_or_default();
-        let text = format!(
-            "disk stalled: {path}{journal} on node {node_id} does not complete writes. {effect}. Check the disk"
-        );
+        let place = place(dir);
+        let text =
+            format!("disk stalled: {place} on node {node_id} does not complete writes. {effect}. Check the disk");
         Problem { text, blocks_readiness }
     });
     let full = dirs.all().into_iter().filter(|dir| !dir.health().has_space() || dir.health().is_exhausted());
@@ -71,5 +73,21 @@ fn problems(node_id: i32, dirs: &OpenDirs, watch: &StallWatch) -> Vec<Problem> {
             dir.path().display()
         ))
     });
-    stalled.chain(full).collect()
+    let slow = dirs.all().into_iter().filter(|dir| dir.health().stall().is_slow()).map(|dir| {
+        Problem::degraded(format!(
+            "disk slow: {} on node {node_id} keeps pausing, which can delay every partition with a replica there. \
+             Check or replace the volume; see GoatQDiskSlow in docs/operate/runbook.md",
+            place(&dir)
+        ))
+    });
+    stalled.chain(full).chain(slow).collect()
+}
+
+/// Names the folders that a directory's probes write to.
+fn place(dir: &LogDir) -> String {
+    let path = dir.path().display();
+    match dir.commit().journal().and_then(|journal| journal.external_dir()) {
+        Some(folder) => format!("{path} or its journal {}", folder.display()),
+        None => path.to_string(),
+    }
 }

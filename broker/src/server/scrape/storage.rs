@@ -60,6 +60,11 @@ impl View {
                 ),
             ],
         )?;
+        let help = "1 if the directory's disk is slow: it keeps pausing while it has requests.";
+        let mut metric = Metric::gauge(encoder, "goatq_log_dir_slow", help)?;
+        for dir in dirs {
+            metric.integer(&[("dir", &dir.path().display().to_string())], dir.health().stall().is_slow().into())?;
+        }
         let help = "Quarantined logs (folders named *-stray), which are neither served nor deleted.";
         let mut metric = Metric::gauge(encoder, "goatq_log_dir_quarantined_logs", help)?;
         for dir in dirs {

@@ -9,6 +9,7 @@
 //! fetchers then fail the partitions in every directory, so its connections are ended and all directories suspended.
 
 use std::io::{self, IoSlice};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,7 +17,7 @@ use goatq_controller::stall::{StallDetector, StallLimits};
 use goatq_runtime::threads::background::Background;
 use goatq_runtime::threads::offload::Offload;
 use goatq_runtime::threads::workers::Workers;
-use goatq_storage::io::OpenMode;
+use goatq_storage::io::{Disk, DiskFile, OpenMode};
 use goatq_storage::log_dir::LogDir;
 use tokio::runtime::Handle;
 
@@ -123,16 +124,20 @@ async fn probe(dir: Arc<LogDir>, pool: Option<Handle>) -> io::Result<()> {
     }
 }
 
-async fn probe_folder(dir: Arc<LogDir>, folder: std::path::PathBuf, pool: Option<Handle>) -> io::Result<()> {
-    let write = move || {
-        let file = dir.disk().open(&folder.join(PROBE_FILE), OpenMode::Create)?;
-        file.write_at(&[IoSlice::new(b"\n")], 0).map(|()| file)
-    };
+async fn probe_folder(dir: Arc<LogDir>, folder: PathBuf, pool: Option<Handle>) -> io::Result<()> {
+    let write = move || write_probe(&**dir.disk(), &folder);
     let file = match pool {
         Some(pool) => pool.spawn_blocking(write).await?,
         None => write(),
     };
     file?.sync().await
+}
+
+/// Writes the folder's probe file, and returns it for the sync. Blocks.
+#[doc(hidden)]
+pub fn write_probe(disk: &dyn Disk, folder: &Path) -> io::Result<Arc<dyn DiskFile>> {
+    let file = disk.open(&folder.join(PROBE_FILE), OpenMode::Create)?;
+    file.write_at(&[IoSlice::new(b"\n")], 0).map(|()| file)
 }
 
 #[cfg(test)]
