@@ -248,9 +248,16 @@ impl Log {
     }
 
     /// Returns a log start offset that survives a crash, unless the disk had no room to record it. It reaches
-    /// [`Self::log_start_offset`] with the directory's next maintenance.
+    /// [`Self::log_start_offset`] with the directory's next maintenance, once the records below it are durable.
     pub fn saved_start_offset(&self) -> i64 {
         self.saved_start.load(Ordering::Acquire).min(self.log_start_offset())
+    }
+
+    /// Returns how much of the log start offset may be saved. A log that reopens without the records below that offset
+    /// would never see them again, and so forget their producers and open transactions.
+    pub(crate) fn durable_start_offset(&self) -> i64 {
+        let state = self.state.lock();
+        state.start.min(state.durable.max(state.durable_snapshot))
     }
 
     pub(crate) fn on_start_saved(&self, offset: i64) {

@@ -217,7 +217,7 @@ fn replicas(image: &MetadataImage, partition: &Partition) -> i64 {
 
 /// Returns the ISR size that `acks=all` needs: `min.insync.replicas`, or all replicas if there are fewer.
 fn min_isr(image: &MetadataImage, partition: &Partition) -> usize {
-    assignment(image, partition).map_or(0, |found| found.needed_in_sync(partition.config().min_insync_replicas))
+    assignment(image, partition).map_or(0, |found| found.needed_in_sync(partition.min_in_sync()))
 }
 
 fn is_preferred(image: &MetadataImage, partition: &Partition) -> bool {

@@ -299,7 +299,7 @@ async fn a_follower_over_loopback() {
 }
 
 #[tokio::test]
-async fn fetcher_waits_for_unsynced_records_of_previous_fetcher() {
+async fn fetcher_reports_the_sync_of_records_of_previous_fetcher() {
     let (leader_dir, follower_dir) = (TempDir::new().expect("temp dir"), TempDir::new().expect("temp dir"));
     let node = leader(leader_dir.path()).await;
     let leader_replica = node.node().partitions.get("t", 0).expect("led");
@@ -316,7 +316,7 @@ async fn fetcher_waits_for_unsynced_records_of_previous_fetcher() {
     // Ensure that only durability, not backoff expiry, can trigger the next fetch.
     follower.parts.config.max_backoff = 5 * TEST_TIMEOUT;
     follower.fetch();
-    // Give the fetcher time to find that nothing is fetchable.
+    // Give the fetcher time to send a request before the sync.
     tokio::time::sleep(Duration::from_millis(100)).await;
     follower.sync();
     let appended = produce(&leader_replica, "b");
@@ -353,7 +353,7 @@ async fn high_watermarks_do_not_wait_for_the_fetch_to_expire() {
 }
 
 #[tokio::test]
-async fn a_follower_fetches_one_response_ahead_and_acknowledges_only_what_is_durable() {
+async fn a_follower_fetches_while_it_syncs_and_acknowledges_only_what_is_durable() {
     let (leader_dir, follower_dir) = (TempDir::new().expect("temp dir"), TempDir::new().expect("temp dir"));
     let node = leader_with_lag(leader_dir.path(), "600000").await;
     let leader_replica = node.node().partitions.get("t", 0).expect("led");
@@ -364,9 +364,8 @@ async fn a_follower_fetches_one_response_ahead_and_acknowledges_only_what_is_dur
     follower.parts.config.partition_bytes = 1;
     let followed = Followed::from([((follower.partition.topic_id(), 0), follower.partition.clone())]);
     let mut fetcher = LeaderFetcher::new(follower.parts.clone(), LEADER, watch::channel(Arc::new(followed)).1);
-    fetcher.short_wait_until = Some(Instant::now() + TEST_TIMEOUT);
     let mut connection = follower.parts.peers.connect(LEADER).await.expect("connected");
-    for end in [1, 2, 2] {
+    for end in [1, 2, 3, 4, 4] {
         fetcher.round(connection.as_mut(), Instant::now()).await.expect("a response");
         assert_eq!((follower.partition.log_end_offset(), leader_replica.high_watermark()), (end, 0));
     }

@@ -385,7 +385,8 @@ impl LogDir {
         self.checkpoint_logs(now_ms, true)
     }
 
-    /// Makes a log's start offset survive a restart, along with those of the other logs. Checkpoints no log. Blocks.
+    /// Makes a log's start offset survive a restart, as far as the log is durable, along with those of the other logs.
+    /// Checkpoints no log. Blocks.
     pub fn save_start_offset(&self, name: &str) -> Result<(), MaintenanceError> {
         let _running = self.maintenance.lock();
         let Some(log) = self.logs.lock().get(name).cloned() else { return Ok(()) };
@@ -505,7 +506,7 @@ fn name_hash(name: &str) -> u32 {
 pub(super) fn offsets_of(log: &Log, recovery_point: i64) -> CheckpointedOffsets {
     CheckpointedOffsets {
         recovery_point: Some(recovery_point),
-        log_start_offset: log.log_start_offset(),
+        log_start_offset: log.durable_start_offset(),
         first_dirty_offset: log.first_dirty_offset(),
     }
 }
@@ -513,5 +514,5 @@ pub(super) fn offsets_of(log: &Log, recovery_point: i64) -> CheckpointedOffsets 
 /// Returns the logs whose start offset is not saved, with that offset.
 fn moved_starts(logs: &[Arc<Log>]) -> Vec<(Arc<Log>, i64)> {
     let moved = logs.iter().filter(|log| log.saved_start_offset() < log.log_start_offset());
-    moved.map(|log| (log.clone(), log.log_start_offset())).collect()
+    moved.map(|log| (log.clone(), log.durable_start_offset())).collect()
 }

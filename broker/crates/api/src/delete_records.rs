@@ -136,6 +136,10 @@ async fn complete(cx: &RequestContext, deleted: &Deleted, deadline: Instant) -> 
             Err(_) => return (-1, ErrorCode::RequestTimedOut),
         }
     } else if let Some(dir) = cx.node.directories.of(partition.topic(), partition.index()).cloned() {
+        // The other replicas may have committed the records without this disk.
+        if timeout_at(deadline, partition.wait_durable_below(*offset)).await.is_err() {
+            return (-1, ErrorCode::RequestTimedOut);
+        }
         let log = partition.log();
         let saved = cx.node.offload.run(move || dir.save_start_offset(log.name())).await;
         if let Err(error) = saved {

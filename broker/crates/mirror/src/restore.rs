@@ -304,6 +304,8 @@ impl Mirrors {
         let committed = tokio::time::timeout(PEER_WAIT, partition.wait_committed(cursor.end() - 1, leader_epoch)).await;
         let committed = committed.map_err(|_| MirrorError::unavailable("too few replicas have the records"))?;
         committed.map_err(MirrorError::unavailable)?;
+        let synced = tokio::time::timeout(PEER_WAIT, partition.wait_durable_below(append.log_start)).await;
+        synced.map_err(|_| MirrorError::unavailable("the leader has not synced the records"))?;
         let old_start = partition.log_start_offset();
         let permit = partition.permit(Writer::Internal).await.map_err(MirrorError::unavailable)?;
         permit.follow_log_start(leader_epoch, append.log_start).map_err(MirrorError::unavailable)?;

@@ -36,12 +36,14 @@ pub(crate) struct IsrSummary {
     pub(crate) replicas: usize,
     /// The most replicas that a commit can need, whatever `min.insync.replicas` is.
     pub(crate) max_needed: usize,
+    /// The fewest, which the durability decides.
+    pub(crate) min_needed: usize,
 }
 
 impl IsrSummary {
     /// Whether commits wait for the local replica, or most replicas are out, as after a stall of shared storage.
     fn needs_local(self, min_insync: usize) -> bool {
-        self.has_local || self.in_sync < min_insync.max(self.replicas.div_ceil(2))
+        self.has_local || self.in_sync < min_insync.max(self.min_needed).max(self.replicas.div_ceil(2))
     }
 }
 
@@ -71,10 +73,19 @@ impl Partition {
         self.has_undurable() && follower.syncs.is_hung(self.log().durable_end(), self.context.max_lag, now)
     }
 
+    /// Returns whether a follower can expect its records to become durable.
+    pub fn can_sync(&self, now: Duration) -> bool {
+        self.can_store() && !self.durable.is_closed() && !self.has_hung_log(now)
+    }
+
+    /// Returns whether the metadata has the local replica in the ISR.
+    pub fn is_in_isr(&self) -> bool {
+        self.isr_summary.lock().has_local
+    }
+
     /// Returns the committed records that a follower outside the ISR has yet to copy, if it can store them.
     pub fn backlog(&self) -> Option<i64> {
-        let is_in_sync = self.isr_summary.lock().has_local;
-        if is_in_sync || !self.can_store() { None } else { self.lag() }
+        if self.is_in_isr() || !self.can_store() { None } else { self.lag() }
     }
 
     /// Returns whether the retry storm is planted.

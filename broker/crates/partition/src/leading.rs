@@ -6,6 +6,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use goatq_controller::decide::log_starts::LogStart;
+use goatq_controller::durability::{ALL_SYNCS, Durability};
+use goatq_controller::image::PartitionImage;
 use goatq_controller::planted::Planted;
 use goatq_protocol::Uuid;
 use goatq_runtime::purgatory::{Signal, Watcher};
@@ -27,12 +29,34 @@ const TICK_LOCK_TIMEOUT: Duration = Duration::from_millis(50);
 /// Where a follower fetches from, as opposed to what it acknowledges.
 #[derive(Debug, Clone, Copy)]
 pub struct FetchOrigin {
-    /// Above the acknowledged offset if the follower fetches ahead.
+    /// Above the acknowledged offset while the follower syncs.
     pub fetch_offset: i64,
     /// The epoch in which the offset was validated, or -1 if the follower sent none.
     pub leader_epoch: i32,
     /// The follower asks for no records, because it cannot store them.
     pub declines_records: bool,
+}
+
+/// What a commit needs besides `min.insync.replicas`. Elections rely on it, so it comes from the same metadata as the
+/// assignment.
+#[derive(Debug, Clone, Copy)]
+pub struct CommitRule {
+    /// How many in-sync replicas must have synced a record.
+    pub needed_syncs: usize,
+    /// The smallest ISR that the durability allows.
+    pub min_in_sync: usize,
+    /// Whether the partition has eligible leader replicas.
+    pub has_elr: bool,
+}
+
+impl CommitRule {
+    pub fn new(durability: Durability, partition: &PartitionImage) -> Self {
+        Self {
+            needed_syncs: durability.needed_syncs(partition),
+            min_in_sync: durability.needed_in_sync(partition, 1),
+            has_elr: !partition.elr.is_empty(),
+        }
+    }
 }
 
 /// An ISR change that a leader proposes to the controller.
@@ -49,33 +73,33 @@ pub struct PartitionProposal {
 impl Partition {
     /// Applies the controller's leader and replica assignment. Ignores older epochs (invariant 3).
     pub fn assign(&self, assignment: Assignment<'_>, now: Duration) {
-        self.assign_with_elr(assignment, &[], now);
+        self.assign_with(assignment, CommitRule { needed_syncs: ALL_SYNCS, min_in_sync: 1, has_elr: false }, now);
     }
 
-    /// Like [`Self::assign`], for a partition that may have eligible leader replicas.
+    /// Like [`Self::assign`], with any commit rule.
     #[doc(hidden)]
-    pub fn assign_with_elr(&self, assignment: Assignment<'_>, elr: &[i32], now: Duration) {
+    pub fn assign_with(&self, assignment: Assignment<'_>, rule: CommitRule, now: Duration) {
         let mut follower = self.follower.lock();
         let mut leader = self.leader.lock();
         let current_epoch = self.leader_epoch();
         if assignment.leader_epoch < current_epoch {
             return;
         }
-        let Assignment { partition_epoch, replicas, isr, adding, .. } = assignment;
-        self.reassigning.store(!adding.is_empty(), Ordering::Release);
-        self.adding_local_replica.store(adding.contains(&self.context.node_id), Ordering::Release);
-        self.replicated.store(replicas.len() > 1, Ordering::Release);
-        let has_local = isr.contains(&self.context.node_id);
-        // A controller of release 0.6 counts the adding replicas. If it keeps an ELR, it relies on that count.
-        let max_needed = if elr.is_empty() { replicas.len().saturating_sub(adding.len()) } else { replicas.len() };
-        *self.isr_summary.lock() = IsrSummary { has_local, in_sync: isr.len(), replicas: replicas.len(), max_needed };
+        self.record_replicas(assignment, rule);
+        let is_planted = self.context.planted.is_some_and(Planted::commits_on_one_sync);
+        let needed_syncs =
+            if is_planted && (1..ALL_SYNCS).contains(&rule.needed_syncs) { 1 } else { rule.needed_syncs };
+        let Assignment { partition_epoch, replicas, isr, .. } = assignment;
         let replicas = Replicas { partition_epoch, replicas, isr };
         let effects = if assignment.leader_epoch == current_epoch {
             debug_assert!(
                 current_epoch == NONE || assignment.leader == self.leader().0,
                 "{self:?} has one leader per epoch: {assignment:?}"
             );
-            self.update_leader(&mut leader, |leader| leader.on_assignment(replicas, self.needed_in_sync(), now))
+            self.update_leader(&mut leader, |leader| {
+                leader.set_needed_syncs(needed_syncs);
+                leader.on_assignment(replicas, self.needed_in_sync(), now)
+            })
         } else {
             let leads = assignment.leader == self.context.node_id;
             if leader.is_some() {
@@ -104,6 +128,9 @@ impl Partition {
             }
             let (new, effects) = started.unzip();
             *leader = new;
+            if let Some(leader) = leader.as_mut() {
+                leader.set_needed_syncs(needed_syncs);
+            }
             self.verification_guards.lock().end_all();
             *self.sequence_gaps.lock() = SequenceGaps::default();
             // Release all waiters of the previous epoch.
@@ -118,6 +145,20 @@ impl Partition {
         if assignment.leader_epoch > current_epoch {
             self.nudge_readers();
         }
+    }
+
+    fn record_replicas(&self, Assignment { replicas, isr, adding, .. }: Assignment<'_>, rule: CommitRule) {
+        self.reassigning.store(!adding.is_empty(), Ordering::Release);
+        self.adding_local_replica.store(adding.contains(&self.context.node_id), Ordering::Release);
+        self.replicated.store(replicas.len() > 1, Ordering::Release);
+        *self.isr_summary.lock() = IsrSummary {
+            has_local: isr.contains(&self.context.node_id),
+            in_sync: isr.len(),
+            replicas: replicas.len(),
+            // A controller of release 0.6 counts the adding replicas. If it keeps an ELR, it relies on that count.
+            max_needed: if rule.has_elr { replicas.len() } else { replicas.len().saturating_sub(adding.len()) },
+            min_needed: rule.min_in_sync,
+        };
     }
 
     /// Carries out a deletion that this replica has missed, if it is about to lead. A follower's log may have diverged,
@@ -143,10 +184,17 @@ impl Partition {
         }
     }
 
-    /// Returns `min.insync.replicas`, or the replication factor if that is lower.
+    /// Returns `min.insync.replicas`, or what the durability needs if that is more.
+    #[doc(hidden)]
+    pub fn min_in_sync(&self) -> usize {
+        let min_needed = self.isr_summary.lock().min_needed;
+        self.config().min_insync_replicas.max(min_needed)
+    }
+
+    /// Returns [`Self::min_in_sync`], or the replication factor if that is lower.
     pub(crate) fn needed_in_sync(&self) -> usize {
         let max_needed = self.isr_summary.lock().max_needed;
-        self.config().min_insync_replicas.min(max_needed)
+        self.min_in_sync().min(max_needed)
     }
 
     fn leader_start(&self, epoch: i32) -> LeaderStart {
@@ -163,8 +211,13 @@ impl Partition {
 
     /// Releases the leader lock, then applies the state machine's effects.
     pub(crate) fn apply_effects(&self, leader: BriefGuard<'_, Option<Leader>>, effects: Option<Effects>) {
-        drop(leader);
         let Some(Effects { high_watermark, proposal }) = effects else { return };
+        if leader.as_ref().zip(high_watermark).is_some_and(|(leader, end)| end > leader.synced_by_all())
+            && let Some(counts) = self.majority_counts.get()
+        {
+            counts.commits.add(1);
+        }
+        drop(leader);
         self.publish(high_watermark);
         if let Some(proposal) = proposal {
             let proposal = PartitionProposal { topic_id: self.name.topic_id, index: self.name.index, proposal };
@@ -361,7 +414,6 @@ impl Partition {
         if leader.is_some() && self.context.planted.is_some_and(Planted::commits_alone) {
             moved = Some(durable_end);
         }
-        drop(leader);
-        self.publish(moved);
+        self.apply_effects(leader, Some(Effects { high_watermark: moved, proposal: None }));
     }
 }

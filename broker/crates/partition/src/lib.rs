@@ -39,7 +39,7 @@ pub use append::{Appended, ClientAppend};
 pub use disk::{can_store, is_internal};
 pub use error::{AppendError, CommitError, InternalAppendError, LeaderError, PartitionReadError, ReplicaAppendError};
 pub use leading::handover::{LastAppend, begin_handover};
-pub use leading::{FetchOrigin, PartitionProposal};
+pub use leading::{CommitRule, FetchOrigin, PartitionProposal};
 pub use partition::{Assignment, Corruption, Partition, PartitionContext, PartitionName};
 pub use permit::{AppendPermit, StagingTurn, Writer};
 pub use producer_memory::ProducerMemory;

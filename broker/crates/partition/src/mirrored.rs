@@ -112,11 +112,11 @@ impl AppendPermit {
         Ok(appended.map(drop)?)
     }
 
-    /// Advances the log start offset to the source's, as far as the high watermark allows.
+    /// Advances the log start offset to the source's, as far as the records are committed and durable here.
     pub fn follow_log_start(&self, leader_epoch: i32, source_start: i64) -> Result<(), LogError> {
         let _appends = self.appends.lock();
         let leader = self.leader.lock();
-        let start = source_start.min(self.high_watermark());
+        let start = source_start.min(self.durable_high_watermark());
         if self.is_tiered() {
             self.tier.source_start.store(start, Ordering::Relaxed);
         } else if self.mirrors_in(leader.as_ref(), leader_epoch) && start > self.log_start_offset() {

@@ -12,8 +12,8 @@
 //! later be committed with a different record.
 
 use std::fmt;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use goatq_config::TopicConfig;
@@ -23,7 +23,7 @@ use goatq_controller::topic_name;
 use goatq_protocol::Uuid;
 use goatq_runtime::purgatory::{OffsetGate, Purgatory};
 use goatq_runtime::telemetry::log_limiter::SharedLogLimiter;
-use goatq_runtime::telemetry::metrics::replication::ReplicationCounts;
+use goatq_runtime::telemetry::metrics::replication::{MajorityCounts, ReplicationCounts};
 use goatq_runtime::telemetry::metrics::topics::TopicCounts;
 use goatq_storage::config::Durability;
 use goatq_storage::error::LogError;
@@ -113,6 +113,7 @@ pub struct Partition {
     pub(crate) log: RwLock<Arc<Log>>,
     pub(crate) config: RwLock<Arc<TopicConfig>>,
     pub(crate) counts: Arc<TopicCounts>,
+    pub(crate) majority_counts: OnceLock<Arc<MajorityCounts>>,
     /// `None` if this node is the leader or there is no leader.
     pub(crate) follower: Mutex<Option<Follower>>,
     /// Held while a leader changes its log. A switch can thus keep it unchanged without the leader lock.
@@ -188,6 +189,7 @@ impl Partition {
             context,
             config: RwLock::new(config),
             counts,
+            majority_counts: OnceLock::new(),
             follower: Mutex::new(None),
             appends: Mutex::new(()),
             permits: Mutex::default(),
@@ -302,6 +304,12 @@ impl Partition {
         &self.counts
     }
 
+    /// Adds the node's counters, for which the released [`PartitionContext`] has no field.
+    #[doc(hidden)]
+    pub fn set_majority_counts(&self, counts: Arc<MajorityCounts>) {
+        self.majority_counts.get_or_init(|| counts);
+    }
+
     /// Returns whether this node is the leader.
     pub fn is_leader(&self) -> bool {
         self.is_leader.load(Ordering::Acquire)
@@ -328,9 +336,15 @@ impl Partition {
     }
 
     /// Returns the end of the committed records, which are never lost or changed (invariant 2). Never below the log
-    /// start offset.
+    /// start offset. It can pass the durable end of this replica's log.
     pub fn high_watermark(&self) -> i64 {
         self.high_watermark.reached()
+    }
+
+    /// Returns the high watermark for a checkpoint. A log that reopens without the records below it counts as damaged.
+    #[doc(hidden)]
+    pub fn durable_high_watermark(&self) -> i64 {
+        self.high_watermark().min(self.log().durable_end())
     }
 
     /// Returns the end of the records visible to `read_committed` consumers.

@@ -57,22 +57,24 @@ impl Partition {
     /// Returns the next fetch position. Returns `None` if this node is not a follower, is backing off after an error,
     /// is truncating or switching its log, or has records that are not durable yet.
     pub fn next_fetch(&self, now: Duration) -> Option<FetchPosition> {
-        self.try_next_fetch(now).unwrap_or(None)
+        let (position, durable_end) = self.try_next_fetch(now).ok()??;
+        (durable_end >= position.offset).then_some(position)
     }
 
-    /// Like [`Self::next_fetch`], but tells the caller when to ask again soon.
+    /// Like [`Self::next_fetch`], but also while the log syncs, and with its durable end offset. An error tells the
+    /// caller to ask again soon.
     #[doc(hidden)]
-    pub fn try_next_fetch(&self, now: Duration) -> Result<Option<FetchPosition>, WouldBlock> {
-        if self.is_failed() || self.is_blocked() {
+    pub fn try_next_fetch(&self, now: Duration) -> Result<Option<(FetchPosition, i64)>, WouldBlock> {
+        if self.is_failed() || self.is_blocked() || (self.has_undurable() && !self.can_sync(now)) {
             return Ok(None);
         }
         let mut follower = self.follower.try_lock().ok_or(WouldBlock)?;
         Ok(follower.as_mut().and_then(|follower| self.position_of(follower, now)))
     }
 
-    fn position_of(&self, follower: &mut Follower, now: Duration) -> Option<FetchPosition> {
+    fn position_of(&self, follower: &mut Follower, now: Duration) -> Option<(FetchPosition, i64)> {
         let log = self.log();
-        let position = follower.next_fetch(&Replica(&log), now)?;
+        let (position, durable_end) = follower.fetch(&Replica(&log), now)?;
         if let Some(end) = self.skippable_end(&position) {
             self.on_offset_moved(position, end);
             // The backoff makes the fetcher ask again.
@@ -80,17 +82,6 @@ impl Partition {
             return None;
         }
         // The leader responds to DeleteRecords when all replicas report the new offset.
-        Some(FetchPosition { log_start: log.saved_start_offset(), ..position })
-    }
-
-    /// Returns the position and the durable end offset for a fetch during a sync. See [`Follower::fetch_ahead`].
-    #[doc(hidden)]
-    pub fn fetch_ahead(&self, previous: &FetchPosition, now: Duration) -> Option<(FetchPosition, i64)> {
-        if self.is_failed() || !self.can_store() {
-            return None;
-        }
-        let log = self.log();
-        let (position, durable_end) = self.follower.try_lock()?.as_ref()?.fetch_ahead(previous, &Replica(&log), now)?;
         Some((FetchPosition { log_start: log.saved_start_offset(), ..position }, durable_end))
     }
 
@@ -106,8 +97,7 @@ impl Partition {
         self.has_follower_reads.load(Ordering::Relaxed)
     }
 
-    /// Returns whether this follower cannot fetch because records it appended, possibly from an earlier leader, are not
-    /// durable yet.
+    /// Returns whether this follower has records, possibly from an earlier leader, that are not durable yet.
     pub fn has_undurable(&self) -> bool {
         let log = self.log();
         !self.is_failed() && !self.is_leader() && log.durable_end() < log.log_end_offset()

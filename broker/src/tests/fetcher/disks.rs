@@ -190,3 +190,29 @@ async fn a_full_follower_with_all_records_is_in_sync_while_its_leader_is_full_to
     follower.shutdown().await;
     node.shutdown().await;
 }
+
+#[tokio::test]
+async fn a_follower_without_staging_memory_stays_one_response_ahead_of_its_disk() {
+    let dirs = [(); 2].map(|()| TempDir::new().expect("temp dir"));
+    let node = leader_with_lag(dirs[0].path(), "600000").await;
+    let leader_replica = node.node().partitions.get("t", 0).expect("led");
+    let follower = Follower::new(&node, dirs[1].path());
+    follower.dir.commit().limit_staging(1);
+    let followed = Followed::from([((follower.partition.topic_id(), 0), follower.partition.clone())]);
+    let mut fetcher = LeaderFetcher::new(follower.parts.clone(), LEADER, watch::channel(Arc::new(followed)).1);
+    let mut connection = follower.parts.peers.connect(LEADER).await.expect("connected");
+    // Batches of this size are staged even without a journal.
+    let value = "x".repeat(600 << 10);
+    for _ in 0..2 {
+        produce(&leader_replica, &value);
+        fetcher.round(connection.as_mut(), Instant::now()).await.expect("a response");
+    }
+    produce(&leader_replica, &value);
+    let mut round = Box::pin(fetcher.round(connection.as_mut(), Instant::now()));
+    assert!(tokio::time::timeout(Duration::from_millis(100), &mut round).await.is_err());
+    follower.sync();
+    round.await.expect("a response");
+    assert_eq!(follower.partition.log_end_offset(), 3);
+    follower.shutdown().await;
+    node.shutdown().await;
+}

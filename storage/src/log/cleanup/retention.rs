@@ -179,7 +179,7 @@ impl Log {
         let mut retained = Retained::default();
         let Some((_, new_start)) = retention_view.segments[..count].last() else { return Ok(Some(retained)) };
         self.advance_start_offset(*new_start, *new_start)?;
-        let saved = self.checkpoints.save_log_start(&self.name, self.log_start_offset());
+        let saved = self.checkpoints.save_log_start(&self.name, self.durable_start_offset());
         start_marker::write_unless_saved(saved, self.resources.disk().as_ref(), &self.dir, *new_start)?;
         for (segment, _) in retention_view.segments.iter().take(count) {
             self.remove_oldest(segment, now_ms)?;

@@ -22,12 +22,13 @@ use goatq_config::{LiveConfig, TopicConfig};
 use goatq_controller::decide::directories::PlacedReplica;
 use goatq_controller::decide::log_starts::LogStart;
 use goatq_controller::decide::mirrors::reversal::Rewind;
+use goatq_controller::durability::Durability;
 use goatq_controller::entropy::Entropy;
 use goatq_controller::image::{ConfigResource, MetadataImage, PartitionImage};
 use goatq_controller::topic_name::is_hidden;
 use goatq_partition::directories::{Directories, recovery_thread_count};
 use goatq_partition::remote::{RemoteLog, RemoteStore};
-use goatq_partition::{Assignment, Partition, PartitionContext, PartitionRegistry};
+use goatq_partition::{Assignment, CommitRule, Partition, PartitionContext, PartitionRegistry};
 use goatq_runtime::clock::Clock;
 use goatq_runtime::telemetry::health::{Health, Problem};
 use goatq_runtime::telemetry::metrics::Metrics;
@@ -410,7 +411,8 @@ impl Parts {
             if let Err(error) = partition.adopt_remote(&assignment(assigned)) {
                 return self.await_space(key, &partition, "continue after its tiered records", &error);
             }
-            partition.assign_with_elr(assignment(assigned), &assigned.elr, self.clock.monotonic());
+            let durability = Durability::of(image, partition.topic()).unwrap_or_default();
+            partition.assign_with(assignment(assigned), CommitRule::new(durability, assigned), self.clock.monotonic());
             partition.set_mirrored(is_mirrored);
             self.report_directory(key, assigned);
         }

@@ -1,10 +1,7 @@
 //! Replica fetchers, which keep this node's follower replicas caught up with their leaders.
 //!
 //! Each leader broker has [several fetchers](assignment), which are spread over the network threads. A fetcher has
-//! one connection, one session and one request in flight. It sends the next request when the whole response is appended
-//! *and durable*, because fetch offsets acknowledge those records (invariant 1). While the leader has a backlog, it
-//! [fetches ahead](goatq_rpc::fetch_ahead) by one response instead. Memory use per fetcher is thus two responses, each of
-//! `replica.fetch.response.max.bytes` plus one batch.
+//! one connection, one session and one request in flight. It [fetches while it syncs](syncing).
 //!
 //! A request delayed at the leader does not include partitions assigned after it was sent. Producers are waiting on
 //! those partitions, so the fetcher reconnects instead of waiting. It never gives up a response that has begun.
@@ -20,15 +17,15 @@ mod declining;
 mod flow;
 mod response;
 mod session;
+mod syncing;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use futures_util::future::join_all;
 use goatq_config::LiveConfig;
-use goatq_controller::format::Gate;
+use goatq_net::timer::LazyTimer;
 use goatq_partition::replication::follower::{FetchPosition, WouldBlock};
 use goatq_partition::{Partition, PartitionRegistry};
 use goatq_protocol::ErrorCode;
@@ -100,14 +97,6 @@ pub struct FetcherParts {
 /// The partitions assigned to one fetcher.
 pub type Followed = BTreeMap<PartitionId, Arc<Partition>>;
 
-/// How long a fetcher waits for appended records to become durable. Partitions that take longer are marked as stalled
-/// and no longer hold up the others.
-const DURABILITY_TIMEOUT: Duration = Duration::from_secs(2);
-/// For this long after a stall, the fetcher waits only [`STALL_CHECK_INTERVAL`] for the disk.
-const SHORT_WAIT_PERIOD: Duration = Duration::from_secs(30);
-/// How often stalled partitions are checked.
-const STALL_CHECK_INTERVAL: Duration = Duration::from_millis(200);
-
 /// The outcome of one fetch round.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Round {
@@ -127,7 +116,7 @@ struct Fetchable {
     positions: Positions,
     /// Those of them that are not durable yet.
     syncing: Vec<SyncingPartition>,
-    /// When the first of the other partitions may be ready.
+    /// When the first partition may have more to request or to report.
     resumes: Option<Duration>,
 }
 
@@ -144,12 +133,8 @@ pub struct LeaderFetcher {
     spare_bytes: u64,
     /// Set by a round that got a response.
     active: Option<ActivePartitions>,
-    /// Whether the next request may be sent before the last response is durable.
-    may_fetch_ahead: bool,
-    /// Partitions whose disk is very slow or full.
-    stalled: BTreeSet<PartitionId>,
-    /// Set after a durability wait times out. Until this time, such waits use the short timeout.
-    pub short_wait_until: Option<Instant>,
+    sync_timer: LazyTimer,
+    started: Duration,
     /// Partitions that the session fetches with a limit of 0 bytes.
     declining: BTreeSet<PartitionId>,
     next_stall_notice: Duration,
@@ -167,6 +152,7 @@ impl LeaderFetcher {
         };
         Self {
             responses: Responses::new(parts.offload),
+            started: parts.clock.monotonic(),
             parts,
             leader,
             partitions,
@@ -174,9 +160,7 @@ impl LeaderFetcher {
             flow: Flow::default(),
             spare_bytes,
             active: None,
-            may_fetch_ahead: false,
-            stalled: BTreeSet::new(),
-            short_wait_until: None,
+            sync_timer: LazyTimer::default(),
             declining: BTreeSet::new(),
             next_stall_notice: Duration::ZERO,
             log_limiter: SharedLogLimiter::default(),
@@ -230,30 +214,23 @@ impl LeaderFetcher {
         keep_until: Instant,
     ) -> Result<Round, PeerError> {
         let followed = self.partitions.borrow_and_update().clone();
-        self.stalled.retain(|key| followed.get(key).is_some_and(|partition| partition.has_undurable()));
         let active = self.active_partitions(&followed);
         let visited = active.partitions();
-        self.wait_durable(visited).await;
+        self.wait_for_syncs(visited).await;
         let now = self.parts.clock.monotonic();
         self.responses.forget_finished();
         let Fetchable { positions: mut fetch_positions, syncing, resumes } = self.fetch_positions(visited, now);
         self.add_stall_notices(visited, &mut fetch_positions, now);
-        self.may_fetch_ahead = false;
         if fetch_positions.is_empty() && active.is_all() {
             // All partitions are backing off; a new assignment may end that early.
-            let backoff = self.cap_wait(resumes.map_or(self.parts.config.max_backoff, |at| at.saturating_sub(now)));
+            let backoff = resumes.map_or(self.parts.config.max_backoff, |at| at.saturating_sub(now));
             let _ = tokio::time::timeout(backoff.max(MIN_BACKOFF), changed(&mut self.partitions)).await;
             return Ok(Round::Completed);
         }
-        // A request delayed at the leader holds up partitions whose backoff expires in the meantime.
+        // A request delayed at the leader holds up partitions whose backoff or sync ends in the meantime.
         let max_wait = resumes.map_or(self.parts.config.max_wait, |at| self.parts.config.max_wait.min(at - now));
         let (awaited, wait_limit) = self.awaited_high_watermarks(visited, &fetch_positions);
-        // A fetch ahead must not wait at the leader, because the acknowledgement has to follow it.
-        let max_wait = if syncing.is_empty() {
-            self.cap_wait(max_wait.min(wait_limit).min(self.flow.wait_limit()))
-        } else {
-            Duration::ZERO
-        };
+        let max_wait = max_wait.min(wait_limit).min(self.flow.wait_limit());
         awaited.keys().for_each(|key| self.session.resend(*key));
         self.update_declining(&followed, &fetch_positions);
         let mut revisit = active.unfinished(&fetch_positions);
@@ -306,28 +283,25 @@ impl LeaderFetcher {
             |partition: &Partition| exceeded && self.is_throttled(partition) && partition.lag() != Some(0);
         let mut fetchable = Fetchable::default();
         for (key, partition) in followed.iter().filter(|(_, partition)| !is_held_back(partition)) {
+            // Ask first, because a sync that ends meanwhile must not be overlooked.
+            let next_report = partition.has_undurable().then(|| self.next_report(partition, now));
             let next = if self.responses.is_deferred(key) { Err(WouldBlock) } else { partition.try_next_fetch(now) };
-            let ahead = || {
-                let (position, durable_end) = partition.fetch_ahead(&self.ahead_of(*key, partition)?, now)?;
-                fetchable.syncing.push(SyncingPartition { topic_id: key.0, partition: key.1, durable_end });
-                Some(position)
-            };
-            let resumes = match next.map(|next| next.or_else(ahead)) {
-                Ok(Some(position)) => {
+            let resumes = match next {
+                Ok(Some((position, durable_end))) if durable_end >= position.offset => {
                     fetchable.positions.insert(*key, position);
-                    continue;
+                    None
                 }
-                Ok(None) => partition.fetch_paused_until().filter(|at| *at > now),
+                Ok(Some((position, durable_end))) if self.may_fetch_unsynced() => {
+                    fetchable.positions.insert(*key, position);
+                    fetchable.syncing.push(SyncingPartition { topic_id: key.0, partition: key.1, durable_end });
+                    next_report.or(Some(now))
+                }
+                Ok(_) => partition.fetch_paused_until().filter(|at| *at > now).or(next_report),
                 Err(WouldBlock) => Some(now + MIN_BACKOFF),
             };
             fetchable.resumes = fetchable.resumes.into_iter().chain(resumes).min();
         }
         fetchable
-    }
-
-    /// Returns a partition's position in the last request, if the next request may fetch ahead of its response.
-    fn ahead_of(&self, key: PartitionId, partition: &Partition) -> Option<FetchPosition> {
-        self.session.requested(key).filter(|last| self.may_fetch_ahead && last.leader_epoch == partition.leader_epoch())
     }
 
     /// Returns the high watermarks whose advance the leader must send at once (KIP-1166), and how long the others may
@@ -381,8 +355,7 @@ impl LeaderFetcher {
             let now = self.parts.clock.monotonic();
             let is_new = |(key, partition): (&PartitionId, &Arc<Partition>)| {
                 let requested = self.session.requested(*key).map(|requested| requested.leader_epoch);
-                let is_syncing = || partition.has_undurable() && !self.stalled.contains(key);
-                let is_fetchable = || is_syncing() || partition.try_next_fetch(now) != Ok(None);
+                let is_fetchable = || partition.try_next_fetch(now) != Ok(None);
                 requested != Some(partition.leader_epoch()) && !self.responses.is_deferred(key) && is_fetchable()
             };
             if followed.iter().any(is_new) {
@@ -457,42 +430,6 @@ impl LeaderFetcher {
             }
         }
         self.flow.on_response(total_bytes, usize::try_from(self.parts.config.partition_bytes).unwrap_or(0), now);
-        self.may_fetch_ahead = self.flow.has_backlog() && self.parts.applied.image().features.allows(Gate::FetchAhead);
-    }
-
-    /// Waits until the records that hold up the next fetch are durable, including those fetched from earlier leaders.
-    /// Marks partitions that take too long as stalled.
-    async fn wait_durable(&mut self, followed: &Followed) {
-        let undurable =
-            followed.iter().filter(|(key, partition)| !self.stalled.contains(key) && partition.has_undurable());
-        let goal = |key, partition| self.ahead_of(key, partition).map_or(i64::MAX, |last| last.offset);
-        let (keys, waits): (Vec<_>, Vec<_>) =
-            undurable.map(|(key, partition)| (*key, partition.wait_durable_below(goal(*key, partition)))).unzip();
-        let short_wait = self.short_wait_until.is_some_and(|until| Instant::now() < until);
-        let wait_timeout = if short_wait { STALL_CHECK_INTERVAL } else { DURABILITY_TIMEOUT };
-        if tokio::time::timeout(wait_timeout, join_all(waits)).await.is_err() {
-            let still_undurable =
-                |key: &PartitionId| followed.get(key).is_some_and(|partition| partition.has_undurable());
-            self.stalled.extend(keys.into_iter().filter(still_undurable));
-            if !short_wait {
-                self.short_wait_until = Some(Instant::now() + SHORT_WAIT_PERIOD);
-                tracing::warn!(
-                    leader = self.leader,
-                    stalled = self.stalled.len(),
-                    "follower replicas stalled: disk is very slow or full; other partitions keep replicating"
-                );
-            }
-            // Each further partition would add its responses to the staged data.
-            if let Some(partition) = self.stalled.iter().filter_map(|key| followed.get(key)).find(|it| it.lacks_room(0))
-            {
-                partition.wait_for_room(0).await;
-            }
-        }
-    }
-
-    /// Shortens a wait while partitions are stalled, so that they resume fetching promptly.
-    fn cap_wait(&self, time: Duration) -> Duration {
-        if self.stalled.is_empty() { time } else { time.min(STALL_CHECK_INTERVAL) }
     }
 }
 

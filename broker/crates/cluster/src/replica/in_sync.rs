@@ -131,7 +131,7 @@ impl IsrUpdater {
             }
             let partition = self.partitions.get_by_id(entry.topic_id, entry.index)?;
             let may_lead = |id| image.brokers.may_lead(id);
-            let change = Change::of(assigned, partition.config().min_insync_replicas).in_sync(isr, may_lead);
+            let change = Change::of(assigned, partition.min_in_sync()).in_sync(isr, may_lead);
             (change.completed(may_lead).leader() != self.node_id).then_some(partition)
         });
         leaving.collect()

@@ -12,6 +12,7 @@ use futures_util::future::join_all;
 use goatq_config::LiveConfig;
 use goatq_controller::Controller;
 use goatq_controller::decide::alter_partition::{AlterPartition, NewIsr};
+use goatq_controller::durability::Durability;
 use goatq_controller::image::{ConfigResource, MetadataImage, PartitionImage};
 use goatq_partition::directories::Directories;
 use goatq_partition::replication::leader::UNKNOWN_EPOCH;
@@ -127,7 +128,8 @@ pub(super) fn resignation(
     let others = partition.isr.iter().copied().filter(|id| *id != partition.leader && !declining.contains(id));
     let successors = others.filter(|id| image.brokers.may_lead(*id) && !partition.is_lost(*id));
     let isr: Vec<_> = successors.map(|id| (id, UNKNOWN_EPOCH)).collect();
-    (isr.len() >= partition.needed_in_sync(min_insync).max(1)).then_some(NewIsr {
+    let durability = Durability::of(image, &image.topics.any_by_id(&topic_id)?.name).unwrap_or_default();
+    (isr.len() >= durability.needed_in_sync(partition, min_insync).max(1)).then_some(NewIsr {
         topic_id,
         partition: index,
         leader_epoch: partition.leader_epoch,

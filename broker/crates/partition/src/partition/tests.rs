@@ -2,6 +2,7 @@
 
 mod disks;
 mod handover;
+mod majority;
 mod producer_memory;
 mod sequence_gaps;
 mod switch;

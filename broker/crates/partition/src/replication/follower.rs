@@ -1,9 +1,8 @@
 //! The follower state machine: what to fetch, and how a response changes the log.
 //!
 //! **Position.** A follower fetches from its log end offset and sends the epoch of its last record, which lets the
-//! leader detect divergence (KIP-320, within the Fetch request as in KIP-595). The fetch offset acknowledges all
-//! records below it, so the follower does not fetch until its whole log is durable. The exception is a *fetch ahead*,
-//! which acknowledges only the durable end offset.
+//! leader detect divergence (KIP-320, within the Fetch request as in KIP-595). It fetches while it syncs, and
+//! reports its durable end offset separately.
 //!
 //! **Truncation** is by epoch, never to the high watermark (KIP-101). The leader returns its latest epoch not above the
 //! requested one, and that epoch's end offset. The follower truncates to where the logs agree, in several steps if it
@@ -12,7 +11,7 @@
 //! records from before the election may be truncated.
 //!
 //! **High watermark and log start offset** follow the leader's, capped by the local log, and are taken only from
-//! responses that confirm that the logs agree (KAFKA-14704).
+//! responses that confirm that the logs agree (KAFKA-14704). Both can pass the durable end offset.
 //!
 //! The leader and epoch come from the latest assignment; responses to earlier requests are ignored.
 
@@ -48,7 +47,7 @@ pub trait ReplicaLog {
 pub struct FetchPosition {
     /// The current leader epoch.
     pub leader_epoch: i32,
-    /// The follower's log end offset. All records below it are durable, except in a fetch ahead.
+    /// The follower's log end offset.
     pub offset: i64,
     /// Epoch of the last record, or -1 if there is none.
     pub last_epoch: i32,
@@ -189,24 +188,14 @@ impl Follower {
         self.high_watermark
     }
 
-    /// Returns the position to fetch, or `None` if the follower must not fetch now.
+    /// Returns the position to fetch, or `None` if the follower must not fetch now or has records that are not durable.
     pub fn next_fetch(&self, log: &impl ReplicaLog, now: Duration) -> Option<FetchPosition> {
         self.position(log, now).filter(|position| log.durable_end() >= position.offset)
     }
 
-    /// Returns the position to fetch while the response to `previous` is still being synced, and the offset to
-    /// acknowledge. All earlier responses must be durable, which bounds the unsynced records to two responses.
-    #[doc(hidden)]
-    pub fn fetch_ahead(
-        &self,
-        previous: &FetchPosition,
-        log: &impl ReplicaLog,
-        now: Duration,
-    ) -> Option<(FetchPosition, i64)> {
-        let position = self.position(log, now)?;
-        let durable_end = log.durable_end();
-        (previous.leader_epoch == self.leader_epoch && durable_end >= previous.offset)
-            .then_some((position, durable_end))
+    /// Returns the position to fetch and the durable end offset, or `None` if the follower must not fetch now.
+    pub(crate) fn fetch(&self, log: &impl ReplicaLog, now: Duration) -> Option<(FetchPosition, i64)> {
+        Some((self.position(log, now)?, log.durable_end()))
     }
 
     fn position(&self, log: &impl ReplicaLog, now: Duration) -> Option<FetchPosition> {

@@ -1,28 +1,26 @@
 //! The leader state machine: tracks the replicas and derives the high watermark and the ISR.
 //!
-//! **High watermark.** The minimum durable end offset over the *maximal* ISR: the committed ISR plus any replica that
-//! this leader has proposed to add, which the controller may already have accepted (KIP-497). It never decreases
-//! (invariant 4). It does not advance while the ISR is smaller than `min.insync.replicas`, so the last in-sync replicas
-//! still have all committed records (KIP-966). It also waits for replicas that keep up and are about to join, which
-//! otherwise never could. With `durability=page-cache` the log reports appends as durable immediately; nothing differs
-//! here.
+//! **High watermark.** One rule serves all durabilities; see `commit.rs`.
 //!
 //! **Joining the ISR.** A follower is about to join while it is within one response of the high watermark, and lags by
 //! at most a quarter of `replica.lag.time.max.ms`. It must not be fenced or shutting down, and must fetch with its
-//! current broker epoch (KIP-903). It joins once it has the high watermark and the start of this leader's epoch.
+//! current broker epoch (KIP-903). It joins once it has synced up to the high watermark and this epoch's start.
 //!
-//! **Leaving it.** A replica leaves if it lacks records older than `replica.lag.time.max.ms`. It leaves sooner only on
-//! a reported fault, and only if `min.insync.replicas` remain; see `declining.rs`. Both changes are proposals, which
-//! the controller decides; see `isr.rs`.
+//! **Leaving it.** A replica leaves if it has not synced records older than `replica.lag.time.max.ms`. It leaves sooner
+//! only on a reported fault, and only if `min.insync.replicas` remain; see `declining.rs`. Both changes are proposals,
+//! which the controller decides; see `isr.rs`.
 //!
 //! The state lives for one leader epoch. A deposed leader drops it, which fails all its waiters.
 
+mod commit;
 mod declining;
 mod isr;
 mod progress;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
+
+use goatq_controller::durability::ALL_SYNCS;
 
 use super::follower::ReplicaLog;
 use super::hung_log::SyncWatch;
@@ -123,7 +121,7 @@ impl Effects {
 pub struct FollowerState {
     /// The broker.
     pub node: i32,
-    /// The follower's acknowledged end offset.
+    /// The end offset of the records that the follower has.
     pub end: i64,
     /// When the follower was last caught up, if ever.
     pub caught_up: Option<Duration>,
@@ -138,6 +136,7 @@ pub struct Leader {
     durable_end: i64,
     high_watermark: i64,
     min_insync: usize,
+    needed_syncs: usize,
     max_lag: Duration,
     followers: BTreeMap<i32, Follower>,
     isr: IsrState,
@@ -154,6 +153,7 @@ impl Leader {
             durable_end: start.durable_end,
             high_watermark: start.high_watermark,
             min_insync: start.min_insync,
+            needed_syncs: ALL_SYNCS,
             max_lag: start.max_lag,
             followers: BTreeMap::new(),
             isr: IsrState::new(replicas.partition_epoch, replicas.isr),
@@ -194,11 +194,11 @@ impl Leader {
         self.isr.committed()
     }
 
-    /// Returns the in-sync followers that have acknowledged all records below `offset`.
+    /// Returns the in-sync followers that have all records below `offset`.
     pub fn followers_with(&self, offset: i64) -> impl Iterator<Item = FollowerState> + '_ {
         let in_sync = self.followers.iter().filter(|(id, _)| self.isr().contains(id));
         in_sync.filter_map(move |(id, follower)| {
-            let end = follower.end.filter(|end| *end >= offset)?;
+            let end = follower.received.filter(|end| *end >= offset)?;
             Some(FollowerState { node: *id, end, caught_up: follower.caught_up })
         })
     }
@@ -293,8 +293,8 @@ impl Leader {
         self.on_fetch_from(fetch.offset, fetch, log_end, status, now)
     }
 
-    /// Like [`Self::on_fetch`], for a fetch offset that may be above the acknowledged one. It counts only for the lag:
-    /// under steady load, the acknowledgements of a follower that fetches ahead always trail by one response.
+    /// Like [`Self::on_fetch`], for a fetch offset that may be above the acknowledged one. The follower has the records
+    /// in between, but has not synced them.
     pub(crate) fn on_fetch_from(
         &mut self,
         fetch_offset: i64,
@@ -392,23 +392,6 @@ impl Leader {
             follower.joining &= !self.isr.contains(*id);
         }
         Effects { high_watermark: self.advance(), proposal }
-    }
-
-    fn advance(&mut self) -> Option<i64> {
-        if self.isr.committed().len() < self.needed_in_sync() {
-            return None;
-        }
-        let counts = |id: &i32, follower: &Follower| follower.joining || self.isr.may_contain(*id);
-        let counted = self.followers.iter().filter(|(id, follower)| counts(id, follower));
-        let end = counted.map(|(_, follower)| follower.end.unwrap_or(-1)).fold(self.durable_end, i64::min);
-        (end > self.high_watermark).then(|| {
-            debug_assert!(
-                self.followers.keys().all(|id| !self.isr.may_contain(*id) || self.synced(*id) >= end),
-                "offset {end} would be committed without a replica of the maximal ISR: {self:?}"
-            );
-            self.high_watermark = end;
-            end
-        })
     }
 }
 

@@ -55,6 +55,8 @@ pub struct Metrics {
     pub network: Arc<NetworkMetrics>,
     /// Replication between brokers.
     pub replication: Arc<ReplicationCounts>,
+    #[doc(hidden)]
+    pub majority: Arc<replication::MajorityCounts>,
     /// The group coordinator.
     pub groups: Arc<GroupMetrics>,
     /// Share groups.
@@ -84,6 +86,7 @@ impl Metrics {
             topics: Arc::default(),
             network: Arc::default(),
             replication: Arc::default(),
+            majority: Arc::default(),
             groups: Arc::default(),
             shares: Arc::default(),
             clients: ClientTelemetry::default(),
@@ -96,6 +99,7 @@ impl Metrics {
         metrics.collect_from(metrics.topics.clone());
         metrics.collect_from(metrics.network.clone());
         metrics.collect_from(metrics.replication.clone());
+        metrics.collect_from(metrics.majority.clone());
         metrics.collect_from(metrics.groups.clone());
         metrics.collect_from(metrics.shares.clone());
         metrics.collect_from(metrics.resources.clone());

@@ -63,7 +63,7 @@ impl Reconciler {
             return dir.rename_vanished((&key.topic, &current_name(image, key.id)), key.index);
         }
         if let Some(partition) = closed.filter(|partition| partition.is_replicated()) {
-            dir.set_high_watermarks([(partition.log().name(), partition.high_watermark())].into_iter());
+            dir.set_high_watermarks([(partition.log().name(), partition.durable_high_watermark())].into_iter());
         }
         self.misnamed.lock().insert((key.id, key.index), key.topic, home);
     }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use goatq_partition::replication::follower::FetchPosition;
+use goatq_runtime::telemetry::log_limiter::log_limited;
 
 use super::{Followed, LeaderFetcher, Positions};
 
@@ -32,6 +33,12 @@ impl LeaderFetcher {
             if !hangs {
                 continue;
             }
+            log_limited!(
+                self.log_limiter,
+                warn,
+                ?partition,
+                "follower replica cannot sync and asks to leave the ISR; check its disk"
+            );
             let notice =
                 FetchPosition { leader_epoch: partition.leader_epoch(), offset: -1, last_epoch: -1, log_start: -1 };
             positions.entry(*key).or_insert(notice);

@@ -1,5 +1,5 @@
-//! Chooses the kind of a fetcher's next request from its recent responses, so that neither fetching ahead nor prompt
-//! high watermarks add round trips under load. Does no I/O.
+//! Chooses the kind of a fetcher's next request from its recent responses, so that neither slow syncs nor prompt high
+//! watermarks add round trips under load. Does no I/O.
 
 use std::time::Duration;
 
@@ -40,6 +40,11 @@ impl Flow {
     /// Returns how long the next request may wait at the leader, so that new partitions soon get their turn.
     pub(super) fn wait_limit(&self) -> Duration {
         if self.expects_response() { BUSY_INTERVAL } else { Duration::MAX }
+    }
+
+    /// Returns the time since the last response with records, if there was one.
+    pub(super) fn idle_time(&self, now: Duration) -> Option<Duration> {
+        self.last_records.map(|last| now.saturating_sub(last))
     }
 
     pub(super) fn is_busy(&self) -> bool {

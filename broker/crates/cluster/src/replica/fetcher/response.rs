@@ -19,6 +19,8 @@ use tokio_util::task::AbortOnDropHandle;
 /// Each truncation takes several syncs and a blocking thread. One after another on a busy disk, those of a change of
 /// leader would keep the follower from fetching until it left the ISR.
 const CONCURRENT_EVENTS: usize = 32;
+/// How often a deferred event checks whether its disk has stalled.
+const STALL_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Passes responses to the followers.
 pub(super) struct Responses {
@@ -101,8 +103,9 @@ fn report_append(partition: &Partition, requested: &FetchPosition, result: Resul
 }
 
 fn reject(partition: &Partition, requested: &FetchPosition, rejection: FetchRejection, now: Duration) {
-    // A truncation on a hung disk would keep its thread.
-    let rejection = if partition.is_stalled() { FetchRejection::Failed } else { rejection };
+    // A truncation on a hung disk would keep its thread, and so would one behind a hung write.
+    let rejection =
+        if partition.is_stalled() || partition.has_undurable() { FetchRejection::Failed } else { rejection };
     if let Err(error) = partition.on_fetch_rejected(requested, rejection, now) {
         log_limited!(partition.log_limiter, error, ?partition, offset = requested.offset, %error, "failed to truncate the follower log to match the leader");
     }
@@ -110,7 +113,7 @@ fn reject(partition: &Partition, requested: &FetchPosition, rejection: FetchReje
 
 async fn until_blocked(partition: &Partition) {
     loop {
-        tokio::time::sleep(super::STALL_CHECK_INTERVAL).await;
+        tokio::time::sleep(STALL_CHECK_INTERVAL).await;
         if partition.is_blocked() {
             return;
         }

@@ -31,7 +31,7 @@ pub(super) async fn run(parts: TaskParts, dir: Arc<LogDir>) {
 fn fingerprint(partitions: &PartitionRegistry) -> (usize, i64) {
     let all = partitions.snapshot();
     let replicated = all.iter().filter(|partition| partition.is_replicated());
-    replicated.fold((0, 0), |(count, sum), partition| (count + 1, sum.wrapping_add(partition.high_watermark())))
+    replicated.fold((0, 0), |(count, sum), partition| (count + 1, sum.wrapping_add(partition.durable_high_watermark())))
 }
 
 /// Records the high watermarks of replicated partitions. Unreplicated ones need no checkpoint, because all their
@@ -39,10 +39,9 @@ fn fingerprint(partitions: &PartitionRegistry) -> (usize, i64) {
 pub fn checkpoint<'a>(partitions: &PartitionRegistry, dirs: impl Iterator<Item = &'a LogDir>) {
     let all = partitions.snapshot();
     let replicated = all.iter().filter(|partition| partition.is_replicated());
-    let known: Vec<_> = replicated.map(|partition| (partition.log(), partition.high_watermark())).collect();
+    let known: Vec<_> = replicated.map(|partition| (partition.log(), partition.durable_high_watermark())).collect();
     for dir in dirs {
         let here = known.iter().filter(|(log, _)| log.dir().parent() == Some(dir.path()));
-        // A follower outside the ISR may not have synced all that is committed. Recovery relies on the saved offset.
-        dir.set_high_watermarks(here.map(|(log, high_watermark)| (log.name(), log.durable_end().min(*high_watermark))));
+        dir.set_high_watermarks(here.map(|(log, high_watermark)| (log.name(), *high_watermark)));
     }
 }

@@ -31,7 +31,7 @@ async fn network_threads_do_not_block_on_an_announced_switch() {
     let fixture = fixture(Durability::Fsync);
     let partition = &fixture.partition;
     fixture.assign_to(2, 5, &[NODE, 2]);
-    let position = partition.next_fetch(Duration::ZERO).unwrap();
+    assert!(partition.next_fetch(Duration::ZERO).is_some());
     let permit = partition.try_permit(Writer::Internal).unwrap();
     let mut switch = partition.announce_switch().boxed();
     assert!((&mut switch).now_or_never().is_none(), "an append is in progress");
@@ -40,7 +40,7 @@ async fn network_threads_do_not_block_on_an_announced_switch() {
     let mut held = partition.permit(Writer::Internal).boxed();
     let replace = |_: &Arc<Log>| {
         assert_eq!(partition.next_fetch(Duration::ZERO), None);
-        assert_eq!(partition.fetch_ahead(&position, Duration::ZERO), None);
+        assert!(partition.try_next_fetch(Duration::ZERO).is_err());
         assert_eq!(partition.fetch_paused_until(), None);
         assert!((&mut held).now_or_never().is_none());
         Ok::<_, ()>(copy_of(&fixture))

@@ -23,15 +23,17 @@ pub(super) struct LeaderOffsets {
 /// The leader's state for one follower.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct Follower {
-    /// The acknowledged end offset; `None` before the first fetch in this epoch.
+    /// The end of the synced records; `None` before the first fetch in this epoch.
     pub(super) end: Option<i64>,
+    /// The end of the records that the follower has, at least in memory.
+    pub(super) received: Option<i64>,
     /// The follower's log start offset, or -1 if unknown.
     pub(super) log_start: i64,
     pub(super) broker_epoch: i64,
     last_fetch: Option<LeaderOffsets>,
     /// An earlier fetch, kept until the follower reaches its log end.
     goal: Option<LeaderOffsets>,
-    /// The follower has all records that the leader had at this time.
+    /// The follower has synced all records that the leader had at this time.
     pub(super) caught_up: Option<Duration>,
     /// Whether the last fetch has reached what was committed at the one before.
     is_within_one_response: bool,
@@ -44,6 +46,7 @@ impl Follower {
     pub(super) const fn unknown(caught_up: Option<Duration>) -> Self {
         Self {
             end: None,
+            received: None,
             log_start: -1,
             broker_epoch: UNKNOWN_EPOCH,
             last_fetch: None,
@@ -57,7 +60,7 @@ impl Follower {
 
     pub(super) fn on_fetch(&mut self, fetch_offset: i64, fetch: FollowerFetch, current: LeaderOffsets) {
         let known = [Some(current), self.last_fetch, self.goal];
-        if let Some(reached) = known.into_iter().flatten().find(|offsets| fetch_offset >= offsets.log_end) {
+        if let Some(reached) = known.into_iter().flatten().find(|offsets| fetch.offset >= offsets.log_end) {
             self.caught_up = self.caught_up.max(Some(reached.at));
             self.goal = None;
         }
@@ -68,6 +71,7 @@ impl Follower {
         self.is_within_one_response = fetch_offset >= self.last_fetch.unwrap_or(current).high_watermark;
         self.last_fetch = Some(current);
         self.end = Some(fetch.offset);
+        self.received = Some(fetch_offset);
         self.broker_epoch = fetch.broker_epoch;
         self.log_start = fetch.log_start;
     }

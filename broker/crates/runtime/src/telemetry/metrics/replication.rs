@@ -69,3 +69,18 @@ impl Collector for ReplicationCounts {
         Ok(())
     }
 }
+
+/// The counters of `durability=fsync-majority`. [`ReplicationCounts`] is released and cannot grow.
+#[doc(hidden)]
+#[derive(Debug, Default)]
+pub struct MajorityCounts {
+    /// Advances of a high watermark past what an in-sync replica had synced.
+    pub commits: Count,
+}
+
+impl Collector for MajorityCounts {
+    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
+        let help = "Commits that did not wait for the sync of every in-sync replica.";
+        Metric::counter(&mut encoder, "goatq_replication_majority_commits", help)?.count(&[], self.commits.get())
+    }
+}
