@@ -25,6 +25,8 @@ pub(crate) enum Durability {
     PageCache,
     /// Acknowledge once the record is synced to disk.
     Synced,
+    /// Acknowledge once a majority of the replicas has synced the record. Kafka has no such mode, and syncs on all.
+    FsyncMajority,
 }
 
 impl fmt::Display for Durability {
@@ -32,6 +34,7 @@ impl fmt::Display for Durability {
         f.write_str(match self {
             Self::PageCache => "page cache",
             Self::Synced => "synced",
+            Self::FsyncMajority => "fsync majority",
         })
     }
 }

@@ -3,6 +3,7 @@
 
 mod addresses;
 mod deleted;
+mod durability;
 mod elections;
 mod forks;
 mod frozen;

@@ -201,7 +201,8 @@ def parse_options() -> argparse.Namespace:
     add("--seconds", type=float, default=40, help="for each neighbor; 0 skips these phases")
     add("--together-seconds", type=float, default=1800, help="for all at once; Kafka gets at most twice --seconds")
     add("--scale", type=float, default=1, help="multiplies the partitions and the neighbors' clients")
-    add("--durability", choices=["fsync", "page-cache"], default="fsync", help="of goatQ's topics; Kafka does not sync")
+    durabilities = ["fsync", "fsync-majority", "page-cache"]
+    add("--durability", choices=durabilities, default="fsync", help="of goatQ's topics; Kafka does not sync")
     add("--set", action="append", default=[], metavar="KEY=VALUE", help="a setting of goatQ's nodes")
     options = parser.parse_args()
     if os.geteuid() != 0:

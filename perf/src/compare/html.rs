@@ -148,10 +148,10 @@ fn table(page: &mut String, rows: &[Row<'_>]) {
     page.push_str("</table></div>");
 }
 
-/// Picks a row's colour: one hue per system and one shade per durability mode.
+/// Picks a row's colour: one hue per system and another shade if it syncs.
 fn colour(comparison: &Comparison, row: &Row<'_>) -> usize {
     let system = comparison.systems.iter().position(|system| system == row.system).unwrap_or(0);
-    (2 * system + row.durability as usize) % COLOURS
+    (2 * system + usize::from(row.durability != crate::workload::Durability::PageCache)) % COLOURS
 }
 
 /// Escapes text for HTML content and quoted attributes.

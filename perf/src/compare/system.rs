@@ -38,8 +38,9 @@ impl BrokerKind {
         let (name, value) = match (self, durability) {
             (Self::Goatq, Durability::PageCache) => ("durability", "page-cache"),
             (Self::Goatq, Durability::Synced) => ("durability", "fsync"),
+            (Self::Goatq, Durability::FsyncMajority) => ("durability", "fsync-majority"),
             (Self::Kafka, Durability::PageCache) => ("flush.messages", "9223372036854775807"),
-            (Self::Kafka, Durability::Synced) => ("flush.messages", "1"),
+            (Self::Kafka, Durability::Synced | Durability::FsyncMajority) => ("flush.messages", "1"),
         };
         (name.to_owned(), value.to_owned())
     }

@@ -101,6 +101,13 @@ pub fn value_of<T: std::str::FromStr>(entries: &[ConfigEntry], key: &str) -> Opt
     entries.iter().find(|entry| entry.name == key)?.value.as_ref()?.parse().ok()
 }
 
+/// Returns a topic's `min.insync.replicas`, or what its durability needs of this many replicas if that is more.
+pub fn min_in_sync(entries: &[ConfigEntry], replicas: usize) -> usize {
+    let configured = value_of(entries, "min.insync.replicas").unwrap_or(1);
+    let needs_majority = value_of::<String>(entries, "durability").is_some_and(|value| value == "fsync-majority");
+    if needs_majority && replicas >= 3 { configured.max(replicas / 2 + 1) } else { configured }
+}
+
 fn operations(changes: &BTreeMap<String, Option<String>>) -> Vec<AlterableConfig> {
     let operation =
         |value: &Option<String>| if value.is_some() { ConfigOperation::Set } else { ConfigOperation::Delete };

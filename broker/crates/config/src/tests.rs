@@ -144,7 +144,7 @@ fn validates_individual_entries() {
         ("log.cleanup.policy", "", Ok(0)),
         ("log.cleanup.policy", "compact,purge", Err("String must be one of: compact, delete")),
         ("log.cleaner.min.cleanable.ratio", "1.5", Err("Value must be no more than 1")),
-        ("log.durability", "maybe", Err("String must be one of: fsync, page-cache")),
+        ("log.durability", "maybe", Err("String must be one of: fsync, fsync-majority, page-cache")),
         // Keys with no effect are accepted with a warning.
         ("num.io.threads", "8", Ok(0)),
         ("num.io.threads", "16", Ok(1)),

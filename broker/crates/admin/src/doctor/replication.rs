@@ -7,12 +7,12 @@ use goatq_controller::balance::LEADER_RACK;
 use super::Finding;
 use super::Severity::{Critical, Warning};
 use crate::cluster::{Cluster, Reassignment};
-use crate::configs::{ConfigEntry, value_of};
+use crate::configs::{ConfigEntry, min_in_sync, value_of};
 use crate::topics::{Partition, Topic};
 
 const MIN_ISR: &str = "min.insync.replicas";
 const UNCLEAN: &str = "unclean.leader.election.enable";
-pub(super) const CONFIG_KEYS: [&str; 2] = [MIN_ISR, UNCLEAN];
+pub(super) const CONFIG_KEYS: [&str; 3] = [MIN_ISR, UNCLEAN, "durability"];
 
 /// Returns the names of a topic's partitions that match.
 fn matching(topic: &Topic, matches: impl Fn(&Partition) -> bool) -> Vec<String> {
@@ -92,7 +92,7 @@ pub(super) fn configs(topics: &[(&Topic, Vec<ConfigEntry>)]) -> Vec<Finding> {
     let (mut blocked, mut weak, mut strict, mut unclean) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
     for (topic, configs) in topics {
         let factor = topic.replication_factor();
-        let min_isr = value_of(configs, MIN_ISR).unwrap_or(1).min(factor);
+        let min_isr = min_in_sync(configs, factor).min(factor);
         blocked.extend(matching(topic, |partition| partition.leader.is_some() && partition.isr.len() < min_isr));
         weak.extend((factor >= 3 && min_isr == 1).then_some(&topic.name));
         strict.extend((factor >= 2 && min_isr == factor).then_some(&topic.name));

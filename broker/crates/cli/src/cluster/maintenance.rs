@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use anyhow::{Context, ensure};
 use clap::Args;
-use goatq_admin::configs::value_of;
+use goatq_admin::configs::min_in_sync;
 use goatq_admin::elections::ElectionType;
 use goatq_admin::topics::Partition;
 use goatq_admin::{Admin, AdminError, ErrorKind};
@@ -125,7 +125,7 @@ impl Maintenance {
         let configs = BTreeMap::from_iter(admin.all_topic_configs().await?);
         for topic in admin.topics(None).await? {
             let Some(entries) = configs.get(&topic.name) else { continue };
-            let minimum = value_of(entries.as_ref().map_err(Clone::clone)?, "min.insync.replicas").unwrap_or(1);
+            let minimum = min_in_sync(entries.as_ref().map_err(Clone::clone)?, topic.replication_factor());
             for Partition { partition, replicas, isr, .. } in &topic.partitions {
                 let others = isr.iter().filter(|id| !maintained.contains(id)).count();
                 ensure!(

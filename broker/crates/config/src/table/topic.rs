@@ -24,9 +24,11 @@ keys! { pub(super) KEYS:
         "Compression level when compression.type is zstd.";
     "delete.retention.ms" Long Some("86400000"), Medium Cluster AtLeast(0), Honoured
         "How long tombstones are retained after compaction.";
-    "durability" Text Some("fsync"), Medium Cluster OneOf(&["fsync", "page-cache"]), Honoured
+    "durability" Text Some("fsync"), Medium Cluster OneOf(&["fsync", "fsync-majority", "page-cache"]), Honoured
         "Durability of acknowledged records. fsync: records are synced to disk by group commit before they are \
-         acknowledged, and survive power loss. page-cache: records survive only a process crash, and \
+         acknowledged, and survive power loss. fsync-majority: as fsync, but only a majority of the replicas must \
+         have synced, so one slow disk delays no commit. It needs format level 5. page-cache: records survive only \
+         a process crash, and \
          flush.messages and flush.ms apply.";
     "errors.deadletterqueue.group.enable" Boolean Some("false"), Medium Cluster Any, Honoured
         "Whether share groups may use the topic as their dead-letter queue.";
