@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use bytestring::ByteString;
 use futures_util::future::LocalBoxFuture;
+use goatq_controller::durability::Durability;
 use goatq_protocol::message::describe_configs::{DescribeConfigsResource, DescribeConfigsResult};
 use goatq_protocol::message::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
 use goatq_protocol::message::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
@@ -104,8 +105,8 @@ pub fn value_of<T: std::str::FromStr>(entries: &[ConfigEntry], key: &str) -> Opt
 /// Returns a topic's `min.insync.replicas`, or what its durability needs of this many replicas if that is more.
 pub fn min_in_sync(entries: &[ConfigEntry], replicas: usize) -> usize {
     let configured = value_of(entries, "min.insync.replicas").unwrap_or(1);
-    let needs_majority = value_of::<String>(entries, "durability").is_some_and(|value| value == "fsync-majority");
-    if needs_majority && replicas >= 3 { configured.max(replicas / 2 + 1) } else { configured }
+    let durability = value_of::<String>(entries, "durability").and_then(|value| Durability::parse(&value));
+    durability.unwrap_or_default().min_insync(replicas, configured)
 }
 
 fn operations(changes: &BTreeMap<String, Option<String>>) -> Vec<AlterableConfig> {
