@@ -303,12 +303,17 @@ impl Leader {
         status: Option<BrokerStatus>,
         now: Duration,
     ) -> Result<Effects, FollowerRefusal> {
+        let is_below_minimum = self.has_too_few();
         let follower = self.followers.get_mut(&fetch.node).ok_or(FollowerRefusal::NotAReplica)?;
         if fetch.broker_epoch != UNKNOWN_EPOCH && status.is_some_and(|known| known.epoch > fetch.broker_epoch) {
             return Err(FollowerRefusal::StaleBroker);
         }
         follower.on_fetch(fetch_offset, fetch, LeaderOffsets { log_end, high_watermark: self.high_watermark, at: now });
         let is_in_sync = self.isr.contains(fetch.node);
+        if is_below_minimum && !is_in_sync && fetch.offset >= self.high_watermark.max(self.epoch_start) {
+            // Nothing commits without this follower, so its lag starts anew. It then stays for a whole lag time.
+            follower.caught_up = Some(now);
+        }
         let is_faulty = follower.is_faulty();
         let joining = !is_in_sync && follower.is_about_to_join(status, log_end, self.max_lag, now);
         follower.joining = joining;

@@ -81,8 +81,8 @@ impl Follower {
         self.end == Some(log_end) || self.caught_up.is_some_and(|at| now.saturating_sub(at) <= max_lag)
     }
 
-    /// The test for joining the ISR. Being near the high watermark is not enough: it stands still below the minimum
-    /// ISR, and while it waits for this follower.
+    /// The test for joining the ISR. Being near the high watermark is not enough: it stands still while it waits for
+    /// this follower.
     pub(super) fn is_about_to_join(
         &self,
         status: Option<BrokerStatus>,

@@ -80,13 +80,14 @@ fn a_follower_that_gains_joins_under_a_steady_load() {
 }
 
 #[test]
-fn a_slow_follower_does_not_flap_while_the_high_watermark_stands_still() {
+fn a_slow_follower_that_the_minimum_isr_needs_joins_for_a_whole_lag_time() {
     let mut leader = leader(&[1]);
     drop(leader.on_min_insync(2));
-    assert_eq!(first_proposal(&mut leader, 1, |end| [end / 2; 2]), None);
-    assert_eq!(leader.high_watermark(), 10);
-    let caught_up = leader.on_fetch(fetch(2, 3000), 3000, KNOWN, Duration::from_secs(200));
-    assert!(caught_up.unwrap().proposal.is_some());
+    let ends = |end| [end / 2, 0];
+    assert_eq!(first_proposal(&mut leader, 1, ends), Some((1, 2)));
+    drop(leader.on_replicas(Replicas { partition_epoch: 1, replicas: &[1, 2, 3], isr: &[1, 2] }, NOW));
+    assert_eq!(first_proposal(&mut leader, 1, ends), Some((32, 1)));
+    assert_eq!(leader.high_watermark(), 210);
 }
 
 #[test]
