@@ -85,7 +85,7 @@ impl Partition {
 
     /// Returns the committed records that a follower outside the ISR has yet to copy, if it can store them.
     pub fn backlog(&self) -> Option<i64> {
-        if self.is_in_isr() || !self.can_store() { None } else { self.lag() }
+        if self.is_in_isr() || !self.can_store() { None } else { self.lag().filter(|lag| *lag > 0) }
     }
 
     /// Returns whether the retry storm is planted.

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use goatq_protocol::PartitionId;
 
-/// The time between two comparisons.
-const PERIOD: Duration = Duration::from_secs(10);
+/// The time between two comparisons. A throttled follower copies in bursts, about 10 seconds apart.
+const PERIOD: Duration = Duration::from_secs(30);
 
 pub(super) const NOT_GAINING: &str = "its replicas outside the ISR are not gaining on their leaders. Check its disk, \
     its network and any replication throttle, or leave it room with a quota: `goatq quota set --client-id ID \
@@ -21,7 +21,6 @@ pub(super) struct BacklogWatch {
 
 impl BacklogWatch {
     /// Takes the records that each such replica lacks. Returns whether their sum has failed to shrink for a period.
-    /// It stays at 0 below the minimum ISR, because nothing is committed.
     pub(super) fn is_stuck(&mut self, backlogs: BTreeMap<PartitionId, i64>, now: Duration) -> bool {
         if backlogs.is_empty() || self.backlogs.is_empty() || now >= self.sampled_at + PERIOD {
             let changes = backlogs.iter().filter_map(|(key, backlog)| Some(backlog - self.backlogs.get(key)?));
@@ -43,13 +42,13 @@ mod tests {
         let mut watch = BacklogWatch::default();
         for (second, backlogs, expected) in [
             (0, &[50][..], false),
-            (5, &[90], false),
-            (10, &[60], true),
-            (20, &[40, 1000], false),
-            (30, &[30, 1100], true),
-            (31, &[], false),
-            (40, &[0], false),
-            (50, &[0], true),
+            (15, &[90], false),
+            (30, &[60], true),
+            (60, &[40, 1000], false),
+            (90, &[30, 1100], true),
+            (91, &[], false),
+            (100, &[7], false),
+            (130, &[7], true),
         ] {
             let backlogs = (0..).zip(backlogs).map(|(index, backlog)| ((Uuid::ZERO, index), *backlog)).collect();
             assert_eq!(watch.is_stuck(backlogs, Duration::from_secs(second)), expected, "at {second} s");
