@@ -30,10 +30,10 @@ pub(super) struct Handovers {
     order: RwLock<()>,
 }
 
-/// Asks a broker to drain these partitions, given by topic id, index and leader epoch.
+/// Asks a broker to drain these partitions, given by topic id, index, leader epoch and the leader that it will follow.
 #[doc(hidden)]
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct BeginHandover(pub Vec<(Uuid, i32, i32)>);
+pub struct BeginHandover(pub Vec<(Uuid, i32, i32, Option<i32>)>);
 
 impl LeaderRequest for BeginHandover {
     const NAME: &'static str = "BeginHandover";
@@ -73,7 +73,9 @@ impl<C: Command> Command for UnlessDeposing<C> {
                 && change.leader >= 0
                 && change.leader != before.leader
             {
-                deposed.entry(leader).or_default().0.push((topic.id, change.partition_id, before.leader_epoch));
+                let stays = change.replicas.as_ref().is_none_or(|replicas| replicas.contains(&before.leader));
+                let entry = (topic.id, change.partition_id, before.leader_epoch, stays.then_some(change.leader));
+                deposed.entry(leader).or_default().0.push(entry);
             }
         }
         if deposed.is_empty() || !cx.image.features.allows(Gate::Handovers) {

@@ -13,7 +13,7 @@ use goatq_controller::image::{MetadataImage, PartitionImage};
 use goatq_controller::liveness::{BrokerHeartbeat, HeartbeatOutcome};
 use goatq_controller::service::{BeginHandover, SubmitError};
 use goatq_partition::directories::Directories;
-use goatq_partition::{PartitionRegistry, begin_handover};
+use goatq_partition::{PartitionRegistry, begin_handover_to};
 use goatq_runtime::backoff::ExponentialBackoff;
 use goatq_runtime::telemetry::health::{Health, Phase};
 use goatq_runtime::threads::offload::Offload;
@@ -360,13 +360,11 @@ pub async fn report_later_losses(
 pub fn serve_handovers(controller: &Controller, partitions: &Arc<PartitionRegistry>) {
     let partitions = Arc::downgrade(partitions);
     controller.on_handover(Box::new(move |BeginHandover(requested)| {
-        let find = |(topic_id, index, leader_epoch)| {
-            partitions
-                .upgrade()?
-                .get_by_id(topic_id, index)
-                .filter(|partition| partition.leader_epoch() == leader_epoch)
+        let find = |(topic_id, index, leader_epoch, successor)| {
+            let partition = partitions.upgrade()?.get_by_id(topic_id, index)?;
+            (partition.leader_epoch() == leader_epoch).then_some((partition, successor))
         };
-        Box::pin(begin_handover(requested.into_iter().filter_map(find).collect()))
+        Box::pin(begin_handover_to(requested.into_iter().filter_map(find).collect()))
     }));
 }
 

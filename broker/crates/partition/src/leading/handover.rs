@@ -11,13 +11,15 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use goatq_runtime::purgatory::Signal;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::partition::Partition;
 
 /// How long producers wait for each step of a handover: the drain, and the controller's decision. Connections admit
 /// only what completes well within this time, or else one request each.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(2);
+/// How often a drain that the ISR has not completed checks whether the successor alone has all records.
+const SUCCESSOR_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a deposed leader waits to learn which records its successor has.
 const SUCCESSOR_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -25,11 +27,17 @@ const SUCCESSOR_TIMEOUT: Duration = Duration::from_secs(10);
 struct Handover {
     partition: Arc<Partition>,
     leader_epoch: i32,
+    successor: Option<i32>,
 }
 
 /// Holds back the producers of these partitions, and waits a limited time until their records so far are committed. The
 /// caller then has the leaderships moved. Those that stay take records again by themselves. Cancel-safe.
 pub async fn begin_handover(partitions: Vec<Arc<Partition>>) {
+    begin_handover_to(partitions.into_iter().map(|partition| (partition, None)).collect()).await;
+}
+
+/// Like [`begin_handover`], with each successor that this replica will follow. A slow third replica then delays nobody.
+pub async fn begin_handover_to(partitions: Vec<(Arc<Partition>, Option<i32>)>) {
     let handovers: Vec<_> = partitions.into_iter().filter_map(Handover::begin).collect();
     if handovers.is_empty() {
         return;
@@ -47,20 +55,35 @@ pub async fn begin_handover(partitions: Vec<Arc<Partition>>) {
 }
 
 impl Handover {
-    fn begin(partition: Arc<Partition>) -> Option<Self> {
+    fn begin((partition, successor): (Arc<Partition>, Option<i32>)) -> Option<Self> {
         let leader_epoch = partition.leader_epoch();
         if !partition.leads_in(leader_epoch) || partition.is_stalled() {
             return None;
         }
         partition.permits.lock().handover = Some(leader_epoch);
-        Some(Self { partition, leader_epoch })
+        Some(Self { partition, leader_epoch, successor })
     }
 
     async fn drain(&self) {
         self.partition.until_permits_return().await;
         let last = LastAppend { offset: self.partition.log_end_offset() - 1, leader_epoch: self.leader_epoch };
-        if self.partition.wait_committed(last.offset, last.leader_epoch).await.is_ok() {
-            *self.partition.drained.lock() = Some(last);
+        tokio::select! {
+            biased;
+            committed = self.partition.wait_committed(last.offset, last.leader_epoch) => {
+                if committed.is_ok() {
+                    *self.partition.drained.lock() = Some(last);
+                }
+            }
+            () = self.until_successor_has(last.offset), if self.successor.is_some() => {}
+        }
+    }
+
+    async fn until_successor_has(&self, offset: i64) {
+        loop {
+            sleep(SUCCESSOR_CHECK_INTERVAL).await;
+            if self.partition.readable_followers(offset + 1).iter().any(|it| Some(it.node) == self.successor) {
+                return;
+            }
         }
     }
 

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::replication::leader::FollowerFetch;
-use crate::{Writer, begin_handover};
+use crate::{Writer, begin_handover, begin_handover_to};
 
 const PRODUCER: Writer = Writer::Producer { bytes: 1 };
 
@@ -133,4 +133,17 @@ fn the_commits_of_a_successor_do_not_count_for_an_earlier_epoch() {
     assert_eq!(partition.high_watermark_in(5), None);
     fixture.lead(7);
     assert_eq!([5, 7].map(|epoch| partition.high_watermark_in(epoch)), [None, Some(2)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_handover_waits_for_a_slow_follower_only_if_that_is_the_successor() {
+    let fixture = with_uncommitted_records();
+    fixture.assign_to(NODE, 6, &[NODE, 2, 3]);
+    let fetch = FollowerFetch { node: 2, broker_epoch: 1, offset: 2, log_start: 0 };
+    fixture.partition.on_follower_fetch(fetch, None, Duration::ZERO).unwrap();
+    for (successor, seconds) in [(2, 0), (3, 2)] {
+        let started = tokio::time::Instant::now();
+        begin_handover_to(vec![(fixture.partition.clone(), Some(successor))]).await;
+        assert_eq!(started.elapsed().as_secs(), seconds);
+    }
 }
