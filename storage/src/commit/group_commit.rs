@@ -51,12 +51,14 @@ mod routing;
 mod shortage;
 #[cfg(test)]
 mod tests;
+mod write_lock;
 
 pub use blocks::BlockWrite;
 use blocks::Buffers;
 use file_commit::{FileCommit, FileCommits};
 use flow::Flow;
 use shortage::{RecentBytes, Shortage};
+use write_lock::WriteLock;
 
 /// How long the directories' queues of dirty logs have been locked.
 pub static QUEUE_HOLD_TIME: HoldTime = HoldTime::zero();
@@ -278,7 +280,7 @@ struct Slot {
     recent_bytes: Mutex<RecentBytes>,
     file_commit: Mutex<FileCommit>,
     /// Held while the log's staged data is being written.
-    writing: tokio::sync::Mutex<()>,
+    writing: WriteLock,
 }
 
 #[derive(Default)]
@@ -440,7 +442,7 @@ impl GroupCommit {
             is_bypassing: AtomicBool::new(false),
             recent_bytes: Mutex::default(),
             file_commit: Mutex::new(FileCommit::None),
-            writing: tokio::sync::Mutex::new(()),
+            writing: WriteLock::default(),
         });
         queue.logs.insert(id, slot.clone());
         DirtyMark { slot, shared: self.shared.clone() }

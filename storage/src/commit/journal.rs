@@ -76,7 +76,7 @@ pub struct JournalLimits {
     pub small_bytes: usize,
     /// An append that needs a sync is staged for the next commit round up to this size, and from `direct_bytes` on.
     pub large_bytes: usize,
-    /// A log's journaled data is written to its segment once it reaches this size.
+    /// A log's journaled data is written to its segment once it reaches this size, or up to a quarter earlier.
     pub late_bytes: u64,
     /// Segment writes of at least this size use direct I/O.
     pub direct_bytes: u64,

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use futures_util::{FutureExt, StreamExt, TryFutureExt, TryStreamExt, stream};
 
 use super::WriteScope;
+use super::write_lock::WriteLock;
 use crate::io::scheduler::{IoClass, IoScheduler, Permit};
 use crate::io::{BufferPool, DirectFile, DirectMode};
 
@@ -101,6 +102,7 @@ impl Buffers {
         &self,
         writes: Vec<BlockWrite>,
         scheduler: &Arc<IoScheduler>,
+        held_lock: &WriteLock,
         writer: Writer,
         progress: Progress<'_>,
     ) -> io::Result<DirectMode> {
@@ -112,7 +114,7 @@ impl Buffers {
         }
         // Only one piece waits in the scheduler's queue, so logs take turns there.
         let admitted = stream::iter(pieces).then(|piece| {
-            let permit = scheduler.acquire(writer.class, BUFFER_BYTES[piece.buffer_index()] as u64);
+            let permit = held_lock.acquire_permit(scheduler, writer.class, BUFFER_BYTES[piece.buffer_index()] as u64);
             permit.map(|permit| io::Result::Ok((piece, permit)))
         });
         let write =

@@ -43,14 +43,22 @@ impl Drop for WriteGuard<'_> {
     }
 }
 
+/// Returns the journaled bytes at which a log is written: between three quarters of `max_bytes` and all of it. With one
+/// size for all, evenly loaded logs would become due together, and commits would share the disk with that burst.
+fn write_back_bytes(max_bytes: u64, log_id: u64) -> u64 {
+    const STEPS: u64 = 1024;
+    /// The golden section of the steps, which spreads any number of consecutive ids evenly.
+    const STRIDE: u64 = 633;
+    max_bytes - max_bytes / 4 / STEPS * (log_id.wrapping_mul(STRIDE) % STEPS)
+}
+
 impl GroupCommit {
     /// Schedules a deferred write for each log of a frame that has accumulated enough journaled data.
     pub(super) fn schedule_due_writes(&self, logs: &[DirtyLog], journal: &Journal) {
-        let write_back_bytes = journal.limits().late_bytes;
         for DirtyLog { slot, log, batch, .. } in logs {
             let added = batch.staged.iter().map(|write| write.len() as u64).sum();
             slot.journaled_since_pass.fetch_add(added, Ordering::Relaxed);
-            if log.journaled_bytes() >= write_back_bytes {
+            if log.journaled_bytes() >= write_back_bytes(journal.limits().late_bytes, slot.id) {
                 self.shared.schedule_write(slot);
             }
         }
@@ -130,7 +138,8 @@ impl Shared {
     /// Writes a log's staged data and returns whether that succeeded. The log itself reports a full or failed disk.
     pub(super) async fn write_out(&self, slot: &Slot, writer: Writer, progress: Progress<'_>) -> bool {
         let _work = self.health.stall().begin_work();
-        let _guard = slot.writing.lock().await;
+        let _guard =
+            if writer == Writer::COMMIT { slot.writing.lock_for_commit().await } else { slot.writing.lock().await };
         self.write_locked(slot, writer, progress).await
     }
 
@@ -158,7 +167,7 @@ impl Shared {
             let written_once = if is_small { &mut traffic.bypassed_bytes } else { &mut traffic.large_bytes };
             *written_once += part * (bytes - written_back_bytes) as f64;
         };
-        let result = self.buffers.write(blocks, self.health.scheduler(), writer, &progress).await;
+        let result = self.buffers.write(blocks, self.health.scheduler(), &slot.writing, writer, &progress).await;
         self.blocks_written.fetch_add(1, Ordering::Relaxed);
         writing.end(result).is_ok()
     }

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Waker};
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use futures_util::future::join;
 use goatq_storage::config::Durability;
 use goatq_storage::io::IoClass;
@@ -176,6 +177,49 @@ fn small_commits_skip_a_journal_that_fills_their_disk() {
 }
 
 #[test]
+fn evenly_loaded_logs_become_due_for_write_back_at_different_times() {
+    let limits = JournalLimits { patience: 0, late_bytes: 128 << 10, ..JournalLimits::default() };
+    let dir = open_with_limits(&SimDisk::new(1), None, 7, limits).unwrap();
+    fill(&dir);
+    let logs = Vec::from_iter((0..12).map(|partition| dir.open_log(request("u", partition), 0).unwrap()));
+    let written = Vec::from_iter((0..64).map(|_| {
+        logs.iter().for_each(|log| _ = append(log, &[7; 2048]));
+        dir.commit().commit_round().now_or_never().unwrap();
+        dir.commit().write_deferred().now_or_never().unwrap()
+    }));
+    assert_eq!(written.iter().sum::<usize>(), logs.len(), "{written:?}");
+    assert!(written.iter().all(|logs| *logs <= 2) && written[..45] == [0; 45], "{written:?}");
+}
+
+#[test]
+fn a_large_commit_does_not_wait_for_the_write_back_of_other_logs() {
+    let disk = SimDisk::new(1);
+    let dir = open_with_limits(&disk, None, 7, JournalLimits { patience: 0, ..JournalLimits::default() }).unwrap();
+    fill(&dir);
+    let logs = [0, 1, 2].map(|partition| dir.open_log(request("u", partition), 0).unwrap());
+    let mut task = Context::from_waker(Waker::noop());
+    // Each log becomes due with more than one piece.
+    for log in &logs {
+        for _ in 0..12 {
+            append(log, &vec![7; 100_000]);
+            dir.commit().commit_round().now_or_never().unwrap();
+        }
+    }
+    disk.stall("/u-0/");
+    let mut running = pin!(dir.run(()));
+    let mut settle = || (0..100).for_each(|_| assert!(running.as_mut().poll(&mut task).is_pending()));
+    settle();
+    assert_eq!(dir.waiting_io(), 2, "two logs queue behind the first");
+    append(&logs[2], &vec![7; 200_000]);
+    settle();
+    assert_eq!(logs[2].durable_end(), 13);
+    assert!(logs[1].staged_bytes() > 1 << 20, "the other log keeps its place");
+    disk.resume();
+    settle();
+    assert!(logs.iter().all(|log| log.staged_bytes() == 0));
+}
+
+#[test]
 fn an_idle_log_returns_the_space_that_its_commits_allocated() {
     let disk = SimDisk::new(1);
     let dir = open_at(&disk, None, 7).unwrap();
@@ -245,7 +289,7 @@ fn throttled_appends_are_written_once_in_the_background_and_one_read_gets_them_a
     let mut load = pin!(log.read(0, 64 << 20, i64::MAX, true).unwrap().scheduled(IoClass::Consumer).load());
     let chunks = (0..100).find_map(|_| {
         step();
-        futures_util::FutureExt::now_or_never(&mut load)
+        load.as_mut().now_or_never()
     });
     assert_eq!(chunks.unwrap().unwrap().concat().len() as u64, log.size());
     assert_eq!(dir.resources().read_counts().loaded_bytes, log.size());
