@@ -31,7 +31,7 @@ async fn network_threads_do_not_block_on_an_announced_switch() {
     let fixture = fixture(Durability::Fsync);
     let partition = &fixture.partition;
     fixture.assign_to(2, 5, &[NODE, 2]);
-    assert!(partition.next_fetch(Duration::ZERO).is_some());
+    let position = partition.next_fetch(Duration::ZERO).unwrap();
     let permit = partition.try_permit(Writer::Internal).unwrap();
     let mut switch = partition.announce_switch().boxed();
     assert!((&mut switch).now_or_never().is_none(), "an append is in progress");
