@@ -125,6 +125,9 @@ struct RowOptions {
     /// Duration of fault injection per row.
     #[arg(long, default_value_t = 120)]
     seconds: u64,
+    /// Inject at least this many faults per row, however long they take.
+    #[arg(long, default_value_t = 1)]
+    rounds: u32,
     /// Random seed.
     #[arg(long, default_value_t = 1)]
     seed: u64,
@@ -140,7 +143,7 @@ struct RowOptions {
 }
 
 fn durability(name: &str) -> Result<&'static str, String> {
-    let known = ["fsync", "page-cache"];
+    let known = ["fsync", "fsync-majority", "page-cache"];
     known.into_iter().find(|known| *known == name).ok_or_else(|| format!("must be one of {}", known.join(", ")))
 }
 
@@ -173,21 +176,21 @@ fn run_row(args: &RowArgs) -> anyhow::Result<bool> {
         println!("| {} | {} | {} | | | | | skipped: {error:#} |", row.number, row.name, args.durability);
         return Ok(true);
     }
-    let RowOptions { seconds, seed, kafka, folder, loud } = args.how.clone();
+    let RowOptions { seconds, rounds, seed, kafka, folder, loud } = args.how.clone();
     let plan = Plan {
         durability: args.durability,
         duration: Duration::from_secs(seconds),
+        rounds: rounds as usize,
         load: Load::BUSY,
         seed,
         kafka,
         loud,
     };
-    let folder = folder.unwrap_or_else(std::env::temp_dir);
-    let folder = tempfile::Builder::new().prefix("goatq-faults-").tempdir_in(folder)?;
-    let outcome = campaign::run(row, &plan, folder.path())?;
+    let outcome = campaign::run(row, &plan, &folder.context("no folder")?)?;
     outcome.violations.iter().for_each(|violation| println!("VIOLATION {violation}"));
-    let Outcome { injections: strikes, acked, gap, resumed, violations, .. } = &outcome;
+    let Outcome { injections: strikes, acked, gap, resumed, summary, violations } = &outcome;
     let verdict = if violations.is_empty() { "ok" } else { "FAILED" };
+    let verdict = if summary.is_empty() { verdict.to_owned() } else { format!("{verdict}: {summary}") };
     println!(
         "| {} | {} | {} | {strikes} | {} + {} | {:.1} | {:.1} | {verdict} |",
         row.number,
@@ -209,7 +212,14 @@ fn run(args: &RunArgs) -> anyhow::Result<bool> {
     }
     let rows: Vec<_> =
         if args.rows.is_empty() { ROWS.iter().map(|row| row.number).collect() } else { args.rows.clone() };
-    let pending = rows.iter().flat_map(|row| args.durability.iter().map(|kind| (*row, *kind))).collect();
+    let mut pending = Vec::new();
+    for row in rows {
+        match find_row(row).and_then(|row| row.durability) {
+            Some(only) if args.how.kafka.is_some() => println!("row {row} skipped: Kafka has no {only}"),
+            Some(only) => pending.push((row, only)),
+            None => pending.extend(args.durability.iter().map(|kind| (row, *kind))),
+        }
+    }
     let mut lines = in_parallel(pending, args.jobs, |(row, durability)| {
         let output = spawn_row(row, durability, &args.how)?;
         let line = result_line(&format!("row {row}, {durability}"), &output, args.how.loud);
@@ -292,7 +302,7 @@ fn spawn_lasting(fault: &LastingFault, args: &LastingArgs) -> anyhow::Result<Out
 fn run_lasting_inside(args: &LastingArgs) -> anyhow::Result<bool> {
     let [fault] = &catalog::select(&args.names)?[..] else { anyhow::bail!("name one fault") };
     let (durability, duration, seed) = (args.durability, Duration::from_secs(args.seconds), args.seed);
-    let plan = Plan { durability, duration, load: Load::LIGHT, seed, kafka: None, loud: false };
+    let plan = Plan { durability, duration, rounds: 1, load: Load::LIGHT, seed, kafka: None, loud: false };
     let Outcome { acked, summary, violations, .. } = fault.run(&plan, args.folder.as_deref().context("no folder")?)?;
     violations.iter().for_each(|violation| println!("VIOLATION {}: {violation}", fault.name));
     let verdict = if violations.is_empty() { "ok" } else { "FAILED" };
@@ -306,6 +316,7 @@ fn gaps(args: &GapArgs) -> anyhow::Result<bool> {
     let plan = Plan {
         durability: args.durability,
         duration,
+        rounds: 0,
         load: Load::BUSY,
         seed: 1,
         kafka: args.kafka.clone(),
@@ -367,14 +378,16 @@ fn isolated_command() -> anyhow::Result<Command> {
 }
 
 fn spawn_row(row: u8, durability: &str, how: &RowOptions) -> anyhow::Result<Output> {
+    let parent = how.folder.clone().unwrap_or_else(std::env::temp_dir);
+    let folder = tempfile::Builder::new().prefix("goatq-faults-").tempdir_in(parent)?;
+    let deadline = Duration::from_secs(how.seconds) + THAW_MARGIN * how.rounds.max(1);
+    let _guard = ThawGuard::start(&volume::folder_of_run(folder.path())?, deadline)?;
     let mut command = isolated_command()?;
-    command.args(["inside", &row.to_string(), durability]);
+    command.args(["inside", &row.to_string(), durability, "--rounds", &how.rounds.to_string()]);
     command.args(["--seconds", &how.seconds.to_string(), "--seed", &how.seed.to_string()]);
     command.args(how.loud.then_some("--loud"));
-    for (option, path) in [("--kafka", &how.kafka), ("--folder", &how.folder)] {
-        if let Some(path) = path {
-            command.arg(option).arg(path);
-        }
+    if let Some(script) = &how.kafka {
+        command.arg("--kafka").arg(script);
     }
-    Ok(command.output()?)
+    Ok(command.arg("--folder").arg(folder.path()).output()?)
 }

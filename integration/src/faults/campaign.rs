@@ -35,6 +35,8 @@ pub struct Plan {
     pub durability: &'static str,
     /// How long to keep injecting faults.
     pub duration: Duration,
+    /// The least number of faults, however long they take.
+    pub rounds: usize,
     /// How fast the clients write.
     pub load: Load,
     /// The random seed.
@@ -170,7 +172,7 @@ impl Campaign<'_> {
     fn inject_faults(&mut self) -> anyhow::Result<()> {
         let start = Instant::now();
         for round in 0.. {
-            if start.elapsed() >= self.plan.duration {
+            if start.elapsed() >= self.plan.duration && round >= self.plan.rounds {
                 break;
             }
             std::thread::sleep(QUIET_PERIOD);

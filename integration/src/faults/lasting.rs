@@ -10,7 +10,7 @@ mod disks;
 mod ports;
 pub mod thaw;
 mod watch;
-mod writes;
+pub(super) mod writes;
 
 use std::time::Duration;
 

@@ -3,6 +3,7 @@
 pub mod clocks;
 pub mod disks;
 pub mod files;
+pub mod held_disk;
 pub mod limits;
 pub mod members;
 pub mod network_faults;

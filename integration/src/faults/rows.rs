@@ -4,6 +4,7 @@ use super::network::Kind;
 use super::row::clocks::ClockJump;
 use super::row::disks::{DiskFull, FailedDisk, Failure, SlowDisk};
 use super::row::files::{BadDerivedFiles, WrongDisk};
+use super::row::held_disk::HeldDisk;
 use super::row::limits::{FileLimit, MemoryLimit, NoIoUring};
 use super::row::members::Members;
 use super::row::network_faults::{Blackhole, Flap, NetworkPartition, OneWay, Reset};
@@ -26,6 +27,8 @@ pub struct Row {
     pub network: Kind,
     /// Whether brokers and controllers run as separate processes.
     pub split: bool,
+    /// The only durability with which the row runs, if it needs one.
+    pub durability: Option<&'static str>,
     /// Checks that this machine can inject the fault.
     pub prerequisites: fn() -> anyhow::Result<()>,
     /// The fault.
@@ -33,7 +36,16 @@ pub struct Row {
 }
 
 const fn row(number: u8, name: &'static str, expects: &'static str, fault: fn() -> Box<dyn Fault>) -> Row {
-    Row { number, name, expects, network: Kind::Bridge, split: false, prerequisites: || Ok(()), fault }
+    Row {
+        number,
+        name,
+        expects,
+        network: Kind::Bridge,
+        split: false,
+        durability: None,
+        prerequisites: || Ok(()),
+        fault,
+    }
 }
 
 /// All rows.
@@ -53,6 +65,11 @@ pub const ROWS: &[Row] = &[
     Row {
         prerequisites: volume::check_prerequisites,
         ..row(12, "power cuts: images of running nodes", "", || Box::<CrashImage>::default())
+    },
+    Row {
+        durability: Some("fsync-majority"),
+        prerequisites: volume::check_prerequisites,
+        ..row(13, "power cuts: all nodes, one disk held back", "two nodes recover", || Box::<HeldDisk>::default())
     },
     Row {
         split: true,

@@ -14,7 +14,7 @@ use crate::faults::testbed::{Testbed, metadata, send_request, wait_until};
 use crate::traffic::history::PartitionKey;
 
 /// Writes one record to each partition, retrying for up to [`SETTLE_LIMIT`]. `guide` supplies the metadata.
-pub(super) fn write_to_each(
+pub(in crate::faults) fn write_to_each(
     testbed: &Testbed,
     guide: &TestNode,
     mut pending: BTreeSet<PartitionKey>,

@@ -1,5 +1,5 @@
 //! Power loss, which discards unsynced data. It hits one node at a time with page-cache durability, and also all nodes
-//! at once with fsync.
+//! at once with the others.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -35,7 +35,7 @@ impl Fault for PowerCut {
 
     fn inject(&mut self, testbed: &mut Testbed, round: usize) -> anyhow::Result<String> {
         let leader = testbed.leader(0)?;
-        let all = testbed.durability == "fsync" && round % 4 == 1;
+        let all = testbed.durability != "page-cache" && round % 4 == 1;
         self.victims = if all { testbed.brokers() } else { vec![leader] };
         if round % 4 == 3 {
             // Pause a follower while the others keep writing, then resume it as the leader loses power.
@@ -103,7 +103,7 @@ impl Fault for CrashImage {
 
     fn inject(&mut self, testbed: &mut Testbed, round: usize) -> anyhow::Result<String> {
         self.victims = match testbed.durability {
-            "fsync" if round.is_multiple_of(2) => testbed.brokers(),
+            "fsync" | "fsync-majority" if round.is_multiple_of(2) => testbed.brokers(),
             _ => vec![testbed.leader(0)?],
         };
         // Pause the nodes so that nothing is acknowledged between the first copy and the last.
