@@ -16,6 +16,8 @@ from launcher import TIMEOUT_S, check
 
 # Without acks=all, a change of leader may lose what the partition gets in this time.
 LOST_S = 5
+# The most that the send and receive buffers of a connection hold by default.
+SOCKET_BYTES = 10 * MB
 # For each partition, the number of the record at each offset.
 Logs = list[dict[int, int]]
 
@@ -83,8 +85,10 @@ def check_writer(writer: Writer, logs: Logs, starts: list[int], steady_ends: lis
     if not offer.is_idempotent:
         # A request of librdkafka has up to 1 MB. One of Sarama can have all that waits.
         request = offer.backlog if offer.topic == "sarama" else MB // offer.record_bytes
-        for name in ("duplicates", "reordered"):
-            row.allowed[name] = min(later[name], leader_changes * request)
+        row.allowed["duplicates"] = min(later["duplicates"], leader_changes * request)
+        # Records for the new leader overtake all that the client has already sent to the old one.
+        sent = min(offer.backlog, SOCKET_BYTES // offer.record_bytes)
+        row.allowed["reordered"] = min(later["reordered"], leader_changes * sent)
     return row
 
 
