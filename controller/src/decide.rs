@@ -19,10 +19,11 @@ pub use self::subjects::unreadable_annotations;
 use crate::{
     balance::{LEADER_RACK, drained, in_maintenance},
     capacity::Capacity,
+    durability::{Durability, Marks},
     election::Change,
     entropy::Entropy,
     feature::SupportedFeatures,
-    image::{ConfigKind, ConfigResource, MetadataImage, PartitionImage},
+    image::{ConfigKind, ConfigResource, MetadataImage, PartitionImage, TopicImage},
     placement::{self, PlacementError},
     record::MetadataRecord,
 };
@@ -51,6 +52,8 @@ pub mod remote;
 pub mod settings;
 pub mod sqs;
 pub(crate) mod subjects;
+#[doc(hidden)]
+pub mod syncs;
 pub mod tokens;
 pub mod topics;
 pub mod undelete;
@@ -66,7 +69,7 @@ pub const MAX_CONFIGS_PER_REQUEST: usize = 10_000;
 pub(crate) const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 
 /// Topic config key that sets whether records are synced before they are acknowledged.
-const DURABILITY: &str = "durability";
+pub(crate) const DURABILITY: &str = "durability";
 /// Broker config key for the default of `durability`.
 const LOG_DURABILITY: &str = "log.durability";
 
@@ -122,16 +125,20 @@ impl Context<'_> {
     }
 
     /// Starts a change of a partition of this topic.
-    pub(crate) fn change<'p>(&self, topic: &str, partition: &'p PartitionImage) -> Change<'p> {
-        self.changes_of(topic)(partition)
+    pub(crate) fn change<'p>(&self, topic: &TopicImage, index: i32, partition: &'p PartitionImage) -> Change<'p> {
+        self.changes_of(topic)(index, partition)
     }
 
     /// Like [`Self::change`], but reads the topic's settings once for many partitions.
-    pub(crate) fn changes_of(&self, topic: &str) -> impl for<'p> Fn(&'p PartitionImage) -> Change<'p> + use<> {
-        let min_insync = self.min_insync(topic);
+    pub(crate) fn changes_of(&self, topic: &TopicImage) -> impl for<'p> Fn(i32, &'p PartitionImage) -> Change<'p> {
+        let min_insync = self.min_insync(&topic.name);
+        let durability = self.durability(&topic.name);
         let avoided = in_maintenance(&self.image.configs);
-        let favored = self.leader_rack_brokers(topic);
-        move |partition| Change::of(partition, min_insync).avoiding(avoided.clone()).favoring(favored.clone())
+        let favored = self.leader_rack_brokers(&topic.name);
+        move |index, partition| {
+            let change = Change::of(partition, min_insync).under(durability, Marks::of(self.image, (topic.id, index)));
+            change.avoiding(avoided.clone()).favoring(favored.clone())
+        }
     }
 
     fn leader_rack(&self, topic: &str) -> Option<&str> {
@@ -157,11 +164,8 @@ impl Context<'_> {
         Ok(replicas)
     }
 
-    /// Whether replicas of a topic acknowledge only what they have synced.
-    pub(crate) fn is_synced(&self, topic: &str) -> bool {
-        let value = self.image.configs.value(&ConfigResource::topic(topic), DURABILITY);
-        let value = value.or_else(|| settings::DURABILITY.cluster_wide(self.image));
-        value.map_or(self.defaults.synced, |value| value.trim() == "fsync")
+    pub(crate) fn durability(&self, topic: &str) -> Durability {
+        self.defaults.durability(self.image, topic)
     }
 }
 
@@ -181,11 +185,16 @@ pub struct TopicDefaults {
     /// The static `min.insync.replicas`, used when the metadata has no value, as below format level 5. It must then be
     /// the same on all nodes, because both leaders and the controller rely on it (KIP-966).
     pub min_insync_replicas: usize,
-    /// Whether the static `log.durability` is `fsync`. It is used in the same way.
+    /// Whether the static `log.durability` syncs records. It is used in the same way.
     pub synced: bool,
 }
 
 impl TopicDefaults {
+    /// Returns a topic's durability. Only the metadata can choose `fsync-majority`, since all nodes must agree on it.
+    pub(crate) fn durability(&self, image: &MetadataImage, topic: &str) -> Durability {
+        Durability::of(image, topic).unwrap_or(if self.synced { Durability::Fsync } else { Durability::PageCache })
+    }
+
     /// Returns a topic's `min.insync.replicas`.
     pub(crate) fn min_insync(&self, image: &MetadataImage, topic: &str) -> usize {
         let value = image.configs.value(&ConfigResource::topic(topic), MIN_INSYNC_REPLICAS);

@@ -13,15 +13,21 @@
 //! leads again, since no replica is known to have more. The exception is a replaced disk or an old copy of the disk:
 //! other replicas may then have more, and an operator must decide.
 //!
+//! **A marked replica** has crashed where a majority of syncs commits. It stays eligible, but is not elected: it compares
+//! its log with others, and then proposes itself.
+//!
 //! **Reassignment** (KIP-455). During a reassignment, the replica list holds the target replicas followed by the
 //! removing ones. It completes when the new replicas are in sync. A replica that stays need not be, since it may be
 //! waiting for the disk space that moves free. But a move never leaves fewer in-sync replicas than the old ones had.
 
+mod marks;
+
 use std::collections::BTreeSet;
 
 use crate::{
-    image::{LOST_DIRECTORY, NO_LEADER, PartitionImage, TopicImage},
-    record::{IncompletePartitionRecord, MetadataRecord, NO_LEADER_CHANGE, PartitionChangeRecord},
+    durability::{Durability, Marks},
+    image::{LOST_DIRECTORY, NO_LEADER, PartitionImage},
+    record::{NO_LEADER_CHANGE, PartitionChangeRecord},
 };
 use goatq_protocol::Uuid;
 
@@ -131,8 +137,12 @@ pub struct Change<'a> {
     min_insync: usize,
     /// Bump the leader epoch even if the leader stays the same.
     force_epoch_bump: bool,
-    /// A replica that may have lost records.
-    lossy: Option<i32>,
+    bumps_partition_epoch: bool,
+    durability: Durability,
+    marks_before: Marks,
+    marks: Marks,
+    /// The replicas that may not enter or stay in the ELR, because they may lack records for good.
+    ineligible: Vec<i32>,
     /// The brokers that lead only if no other ISR member can.
     avoided: BTreeSet<i32>,
     /// The brokers that take over a leadership before other ISR members.
@@ -149,7 +159,11 @@ impl<'a> Change<'a> {
             after,
             min_insync,
             force_epoch_bump: false,
-            lossy: None,
+            bumps_partition_epoch: false,
+            durability: Durability::Fsync,
+            marks_before: Marks::default(),
+            marks: Marks::default(),
+            ineligible: Vec::new(),
             avoided: BTreeSet::new(),
             favored: BTreeSet::new(),
             unclean: false,
@@ -186,7 +200,8 @@ impl<'a> Change<'a> {
     #[must_use]
     pub fn restarted(mut self, replica: i32, state: RestartState, alive: impl Fn(i32) -> bool) -> Self {
         if state != RestartState::Complete {
-            self.lossy = Some(replica);
+            self.ineligible.push(replica);
+            self.mark_loss(replica, state);
             self.after.elr.retain(|other| *other != replica);
             if self.after.isr == [replica] {
                 let eligible = self.after.replicas.iter().find(|other| self.after.elr.contains(other));
@@ -213,6 +228,9 @@ impl<'a> Change<'a> {
         if let Some(known) = index.and_then(|index| self.after.directories.get_mut(index)) {
             *known = directory;
         }
+        if directory == LOST_DIRECTORY {
+            self.mark_crash(replica);
+        }
         self
     }
 
@@ -230,6 +248,7 @@ impl<'a> Change<'a> {
     /// Sets the ISR proposed by the leader. A leader that omits itself resigns, and another is elected.
     #[must_use]
     pub fn in_sync(mut self, isr: Vec<i32>, alive: impl Fn(i32) -> bool) -> Self {
+        self.marks.crashed.retain(|replica, _| !isr.contains(replica));
         self.after.isr = isr;
         if self.after.has_leader() && !self.after.isr.contains(&self.after.leader) {
             self.elect(alive, ElectionType::Any);
@@ -254,6 +273,7 @@ impl<'a> Change<'a> {
         self.after.isr.retain(|replica| to.replicas.contains(replica));
         self.after.replicas = to.replicas;
         (self.after.adding_replicas, self.after.removing_replicas) = (to.adding, to.removing);
+        self.note_former_syncs(self.durability.needed_syncs(self.before));
         self
     }
 
@@ -263,7 +283,9 @@ impl<'a> Change<'a> {
         let kept = target.iter().filter(|replica| isr.contains(replica)).count();
         let is_replaced =
             adding.len() >= removing.len() && adding.iter().all(|replica| isr.contains(replica) && alive(*replica));
-        kept == target.len() || (is_replaced && kept >= self.min_insync.min(isr.len()))
+        let min_insync = self.durability.min_insync(target.len(), self.min_insync);
+        let is_synced = !target.iter().any(|replica| isr.contains(replica) && self.marks.relies_on_others(*replica));
+        is_synced && (kept == target.len() || (is_replaced && kept >= min_insync.min(isr.len())))
     }
 
     /// Completes the reassignment if its replicas are ready, and replaces a leader that is no longer a replica. Call
@@ -274,6 +296,10 @@ impl<'a> Change<'a> {
         if self.after.is_reassigning() && self.may_complete(&target, &alive) {
             self.after.isr.retain(|replica| target.contains(replica));
             self.after.directories = directories(&self.after, &target, |_| Uuid::ZERO);
+            self.ineligible.extend(target.iter().filter(|replica| self.marks.relies_on_others(**replica)));
+            // The response to a proposal does not tell the leader that the majority has grown.
+            self.force_epoch_bump |=
+                self.durability.min_insync(target.len(), 0) > self.durability.needed_in_sync(self.before, 0);
             self.after.replicas = target;
             self.after.adding_replicas.clear();
             self.after.removing_replicas.clear();
@@ -290,11 +316,16 @@ impl<'a> Change<'a> {
 
     /// Holds an election.
     pub fn elect(&mut self, alive: impl Fn(i32) -> bool, election_type: ElectionType) {
+        let is_unmarked = |replica| alive(replica) && !self.marks.is_crashed(replica);
         let in_sync_among = |is_candidate: &dyn Fn(i32) -> bool| {
-            let may_lead = |replica| alive(replica) && !self.avoided.contains(&replica) && is_candidate(replica);
+            let may_lead = |replica| is_unmarked(replica) && !self.avoided.contains(&replica) && is_candidate(replica);
             Some(elect(&self.after, may_lead, election_type)).filter(|it| self.after.isr.contains(&it.leader))
         };
-        let mut elected = in_sync_among(&|_| true).unwrap_or_else(|| elect(&self.after, &alive, election_type));
+        let mut elected = in_sync_among(&|_| true).unwrap_or_else(|| elect(&self.after, is_unmarked, election_type));
+        if election_type == ElectionType::Unclean && (elected.unclean || elected.leader == NO_LEADER) {
+            // A marked replica is likely to lack less than one that is not eligible.
+            elected = Elected { unclean: true, ..elect(&self.after, &alive, election_type) };
+        }
         if elected.leader != self.after.leader && election_type != ElectionType::Preferred {
             elected = in_sync_among(&|replica| self.favored.contains(&replica)).unwrap_or(elected);
         }
@@ -342,26 +373,22 @@ impl<'a> Change<'a> {
 
     /// Recomputes the ELR.
     fn update_elr(&mut self) {
-        let needed = self.after.needed_in_sync(self.min_insync);
+        let needed = self.durability.needed_in_sync(&self.after, self.min_insync);
         if self.unclean || (self.after.has_leader() && self.after.isr.len() >= needed) {
             self.after.elr.clear();
             return;
         }
         let was_eligible = |replica: &i32| self.before.isr.contains(replica) || self.before.elr.contains(replica);
-        let outside = |replica: &i32| !self.after.isr.contains(replica) && self.lossy != Some(*replica);
+        let outside = |replica: &i32| !self.after.isr.contains(replica) && !self.ineligible.contains(replica);
         self.after.elr = self.after.replicas.iter().copied().filter(|id| was_eligible(id) && outside(id)).collect();
     }
 
-    /// Like [`Self::record`]. Adds a note if a recoverable topic is left to a replica that may have lost records.
-    pub(crate) fn records(self, topic: &TopicImage, partition_id: i32) -> impl Iterator<Item = MetadataRecord> + use<> {
-        let is_incomplete = topic.is_deleted() && self.lossy.is_some_and(|replica| self.after.isr == [replica]);
-        let note = is_incomplete.then(|| IncompletePartitionRecord { topic_id: topic.id, partition_id }.into());
-        self.record(topic.id, partition_id).map(MetadataRecord::from).into_iter().chain(note)
+    /// Builds the record, or returns `None` if nothing changed.
+    pub fn record(self, topic_id: Uuid, partition_id: i32) -> Option<PartitionChangeRecord> {
+        self.finish(topic_id, partition_id).0
     }
 
-    /// Builds the record, or returns `None` if nothing changed.
-    pub fn record(mut self, topic_id: Uuid, partition_id: i32) -> Option<PartitionChangeRecord> {
-        self.update_elr();
+    fn into_record(self, topic_id: Uuid, partition_id: i32) -> Option<PartitionChangeRecord> {
         let PartitionImage { leader, isr, elr, .. } = &self.after;
         debug_assert!(*leader < 0 || isr.contains(leader), "the leader is not in the ISR: {:?}", self.after);
         debug_assert!(!elr.iter().any(|id| isr.contains(id)), "the ISR and the ELR overlap: {:?}", self.after);
@@ -383,7 +410,7 @@ impl<'a> Change<'a> {
             removing_replicas: changed(&self.before.removing_replicas, self.after.removing_replicas),
         };
         let unchanged = PartitionChangeRecord { topic_id, partition_id, ..PartitionChangeRecord::default() };
-        (record != unchanged).then_some(record)
+        (self.bumps_partition_epoch || record != unchanged).then_some(record)
     }
 }
 

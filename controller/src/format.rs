@@ -84,6 +84,8 @@ gates! {
     Handovers = 5,
     /// Voters tell a broker which others cannot reach it.
     CutLinks = 5,
+    /// `durability=fsync-majority`, and the marks on replicas that elections need for it.
+    MajoritySyncs = 5,
 }
 
 /// The cluster is at a format level that this build does not support.

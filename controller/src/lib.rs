@@ -24,6 +24,8 @@ pub mod capacity;
 pub mod clocks;
 mod compat;
 pub mod decide;
+#[doc(hidden)]
+pub mod durability;
 pub mod election;
 pub mod entropy;
 pub mod feature;

@@ -10,6 +10,7 @@ use bytestring::ByteString;
 use goatq_protocol::{Uuid, wire::Versioned};
 
 use crate::{
+    decide::subjects::REPLICA_MARKS,
     format::{FORMAT_FEATURE, UnsupportedFormat, check_supported},
     image::{
         Acl, AclOperation, BrokerImage, ConfigKind, ConfigResource, Endpoint, MetadataImage, PartitionImage,
@@ -111,12 +112,7 @@ pub fn replay(image: &mut MetadataImage, record: &MetadataRecord) -> Result<(), 
         MetadataRecord::Topic(record) => add_topic(image, record)?,
         MetadataRecord::Partition(record) => add_partition(image, record)?,
         MetadataRecord::PartitionChange(record) => change_partition(image, record)?,
-        MetadataRecord::RemoveTopic(record) => {
-            let topic = image.topics.remove(&record.topic_id).ok_or(ReplayError::NoTopic(record.topic_id))?;
-            image.configs.remove(&ConfigResource::topic(&*topic.name));
-            image.topics.add_removal(Removal::topic(record.topic_id));
-            image.topics.remote_logs.on_topic_removed(record.topic_id);
-        }
+        MetadataRecord::RemoveTopic(record) => remove_topic(image, record.topic_id)?,
         MetadataRecord::TopicDeletion(record) => change_deletion(image, record)?,
         MetadataRecord::IncompletePartition(record) => {
             image.topics.deletions.mark_incomplete(record.topic_id, record.partition_id)
@@ -283,6 +279,17 @@ fn add_topic(image: &mut MetadataImage, record: &TopicRecord) -> Result<(), Repl
     }
     image.topics.add(TopicImage { id, name, partitions: Vec::new() });
     Ok(())
+}
+
+fn remove_topic(image: &mut MetadataImage, id: Uuid) -> Result<(), ReplayError> {
+    let topic = image.topics.remove(&id).ok_or(ReplayError::NoTopic(id))?;
+    image.configs.remove(&ConfigResource::topic(&*topic.name));
+    image.topics.add_removal(Removal::topic(id));
+    image.topics.remote_logs.on_topic_removed(id);
+    if REPLICA_MARKS.is_empty(image) {
+        return Ok(());
+    }
+    (0..topic.partition_count()).try_for_each(|index| replay(image, &REPLICA_MARKS.set(&(id, index), None)))
 }
 
 fn change_deletion(image: &mut MetadataImage, record: &TopicDeletionRecord) -> Result<(), ReplayError> {

@@ -1,6 +1,7 @@
 //! ISR changes requested by partition leaders. A reassignment completes with the change that brings all its target
 //! replicas into the ISR. A leader with a slow disk may remove itself from the ISR, which elects another leader.
 //! The last in-sync replica of a partition may return to its empty ISR once it has restored the records that it lost.
+//! So may a replica with a crash mark take over a partition without a leader, once it has compared its log.
 
 use std::borrow::Cow;
 
@@ -12,8 +13,9 @@ use super::{
     brokers::{UnknownBroker, registered},
 };
 use crate::{
+    durability::Marks,
     image::{MetadataImage, PartitionImage, TopicImage},
-    record::{MetadataRecord, PartitionChangeRecord},
+    record::MetadataRecord,
 };
 
 /// A leader's request to change the ISR of its partitions. Each partition succeeds or fails independently.
@@ -107,16 +109,11 @@ impl Command for AlterPartition {
             let result = checked.and_then(|(topic, partition)| {
                 let isr: Vec<i32> = new.isr.iter().map(|(replica, _)| *replica).collect();
                 let may_lead = |replica| cx.image.brokers.may_lead(replica);
-                let change = cx.change(&topic.name, partition).in_sync(isr, may_lead);
+                let change = cx.change(topic, new.partition, partition).in_sync(isr, may_lead);
                 let change = change.ready(may_lead).completed(may_lead);
                 let (isr, bumps_leader_epoch) = (change.isr().to_vec(), change.bumps_leader_epoch());
                 // Always bump the partition epoch, which invalidates earlier proposals.
-                let epoch_bump = PartitionChangeRecord {
-                    topic_id: new.topic_id,
-                    partition_id: new.partition,
-                    ..PartitionChangeRecord::default()
-                };
-                records.push(change.record(new.topic_id, new.partition).unwrap_or(epoch_bump).into());
+                records.extend(change.in_new_partition_epoch().records(topic, new.partition));
                 if bumps_leader_epoch {
                     return Err(AlterPartitionError::NewLeaderElected);
                 }
@@ -145,7 +142,7 @@ fn check<'a>(image: &'a MetadataImage, broker: i32, new: &NewIsr) -> Result<Foun
             .filter(|broker| broker.may_lead() && !partition.is_lost(replica))
             .map(|broker| broker.epoch)
     };
-    check_isr(partition, broker, new, epoch_of)?;
+    check_marked_isr(partition, &Marks::of(image, (topic.id, new.partition)), broker, new, epoch_of)?;
     Ok((topic, partition))
 }
 
@@ -159,14 +156,26 @@ pub fn check_isr(
     new: &NewIsr,
     epoch_of: impl Fn(i32) -> Option<i64>,
 ) -> Result<(), AlterPartitionError> {
+    check_marked_isr(partition, &Marks::default(), broker, new, epoch_of)
+}
+
+/// Like [`check_isr`], for a partition that may have marks.
+#[doc(hidden)]
+pub fn check_marked_isr(
+    partition: &PartitionImage,
+    marks: &Marks,
+    broker: i32,
+    new: &NewIsr,
+    epoch_of: impl Fn(i32) -> Option<i64>,
+) -> Result<(), AlterPartitionError> {
     if new.leader_epoch > partition.leader_epoch || new.partition_epoch > partition.partition_epoch {
         return Err(AlterPartitionError::NewerEpoch);
     }
     if new.leader_epoch < partition.leader_epoch {
         return Err(AlterPartitionError::FencedLeaderEpoch(partition.leader_epoch));
     }
-    let returns = partition.isr.is_empty()
-        && partition.last_known_elr == [broker]
+    let is_awaited = partition.isr.is_empty() && partition.last_known_elr == [broker];
+    let returns = (is_awaited || marks.may_recover(partition, broker))
         && matches!(new.isr[..], [(replica, _)] if replica == broker);
     if broker != partition.leader && !returns {
         return Err(AlterPartitionError::Invalid("Only the leader can change the ISR.".into()));

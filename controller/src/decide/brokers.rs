@@ -153,10 +153,10 @@ impl Command for RegisterBroker {
         let mut records: Vec<MetadataRecord> = vec![self.clone().into_record(epoch).into()];
         let others = |replica: i32| replica != id && cx.image.brokers.may_lead(replica);
         let alive = |replica: i32| if replica == id { !fenced } else { cx.image.brokers.may_lead(replica) };
-        records.extend(partition_changes(cx, id, |change, topic, partition_key| {
+        records.extend(partition_changes(cx, id, |change, partition_key| {
             let reported_state = self.reported_state(partition_key);
             let change = match self.restart_state(cx.image, change.directory(id)) {
-                Some(RestartState::Torn) if cx.is_synced(topic) => change.restarted(id, reported_state, others),
+                Some(RestartState::Torn) => change.crashed(id, reported_state, others),
                 Some(restart_state) => change.restarted(id, restart_state.max(reported_state), others),
                 None => change.in_directory(id, LOST_DIRECTORY).offline(id, others),
             };
@@ -312,9 +312,9 @@ impl Command for ChangeBroker {
             let alive = |replica: i32| {
                 if replica == id { !broker.in_controlled_shutdown } else { cx.image.brokers.may_lead(replica) }
             };
-            records.extend(partition_changes(cx, id, |change, _, _| change.ready(alive).completed(alive)));
+            records.extend(partition_changes(cx, id, |change, _| change.ready(alive).completed(alive)));
         } else {
-            records.extend(partition_changes(cx, id, |change, _, _| change.offline(id, others).completed(others)));
+            records.extend(partition_changes(cx, id, |change, _| change.offline(id, others).completed(others)));
         }
         Decision { records, response: Ok(()) }
     }
@@ -339,17 +339,17 @@ impl Command for UnregisterBroker {
             vec![UnregisterBrokerRecord { broker_id: id, broker_epoch: broker.epoch }.into()];
         records.extend(super::maintenance::end(cx.image, id));
         let others = |replica: i32| replica != id && cx.image.brokers.may_lead(replica);
-        records.extend(partition_changes(cx, id, |change, _, _| change.offline(id, others).completed(others)));
+        records.extend(partition_changes(cx, id, |change, _| change.offline(id, others).completed(others)));
         Decision { records, response: Ok(()) }
     }
 }
 
 /// Applies `change` to every partition with a replica on `broker` and returns the resulting records. `change` receives
-/// the topic name, topic id and partition index.
+/// the topic id and partition index.
 pub(super) fn partition_changes(
     cx: &Context<'_>,
     broker: i32,
-    change: impl for<'a> Fn(Change<'a>, &str, (Uuid, i32)) -> Change<'a>,
+    change: impl for<'a> Fn(Change<'a>, (Uuid, i32)) -> Change<'a>,
 ) -> Vec<MetadataRecord> {
     changes_on(cx, &[broker], change)
 }
@@ -358,15 +358,15 @@ pub(super) fn partition_changes(
 pub(super) fn changes_on(
     cx: &Context<'_>,
     brokers: &[i32],
-    change: impl for<'a> Fn(Change<'a>, &str, (Uuid, i32)) -> Change<'a>,
+    change: impl for<'a> Fn(Change<'a>, (Uuid, i32)) -> Change<'a>,
 ) -> Vec<MetadataRecord> {
     let mut records = Vec::new();
     for topic in cx.image.topics.all() {
         let affected = (0..).zip(&topic.partitions).filter(|(_, it)| it.replicas.iter().any(|id| brokers.contains(id)));
         let mut begin = None;
         for (index, partition) in affected {
-            let unchanged = begin.get_or_insert_with(|| cx.changes_of(&topic.name))(partition);
-            let change = change(unchanged, &topic.name, (topic.id, index));
+            let unchanged = begin.get_or_insert_with(|| cx.changes_of(topic))(index, partition);
+            let change = change(unchanged, (topic.id, index));
             records.extend(change.records(topic, index));
         }
     }

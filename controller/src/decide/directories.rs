@@ -65,7 +65,7 @@ impl Command for ReportDirectories {
         if !lost.is_empty() {
             let id = self.id;
             let alive = |replica: i32| cx.image.brokers.may_lead(replica);
-            records.extend(partition_changes(cx, id, |change, _, _| {
+            records.extend(partition_changes(cx, id, |change, _| {
                 change.directories_lost(id, &lost, alive).completed(alive)
             }));
         }
@@ -119,7 +119,7 @@ impl Command for AssignDirectories {
             if !seen.insert((topic_id, index)) || !partition.replicas.contains(&self.id) {
                 continue;
             }
-            let change = cx.change(&topic.name, partition);
+            let change = cx.change(topic, index, partition);
             let change = if !broker.log_dirs.contains(&directory) {
                 change.in_directory(self.id, LOST_DIRECTORY).offline(self.id, alive)
             } else if anew && partition.is_lost(self.id) {

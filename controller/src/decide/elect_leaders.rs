@@ -98,7 +98,7 @@ impl Command for ElectLongest {
 
     fn decide(self, cx: &mut Context<'_>) -> Decision<ElectedLeaders> {
         let Self { request: ElectLeaders { election, partitions }, shorter } = self;
-        let mut batch = ElectionBatch { cx, election, shorter, records: Vec::new(), results: Vec::new() };
+        let mut batch = ElectionBatch { cx, election, shorter, elections: 0, records: Vec::new(), results: Vec::new() };
         match partitions {
             Some(topics) => {
                 for (name, indexes) in topics {
@@ -125,6 +125,7 @@ struct ElectionBatch<'a, 'b> {
     cx: &'a Context<'b>,
     election: Election,
     shorter: BTreeSet<(Uuid, i32, i32)>,
+    elections: usize,
     records: Vec<MetadataRecord>,
     results: ElectedLeaders,
 }
@@ -152,13 +153,15 @@ impl ElectionBatch<'_, '_> {
             Election::Unclean => Some((ElectionType::Unclean, ElectLeadersError::NoneAvailable)),
         };
         let (election_type, failure) = election_type.ok_or(ElectLeadersError::NotNeeded)?;
-        if self.records.len() >= MAX_PARTITIONS_PER_REQUEST {
+        if self.elections >= MAX_PARTITIONS_PER_REQUEST {
             return Err(ElectLeadersError::TooMany);
         }
         let brokers = &self.cx.image.brokers;
-        let mut change = self.cx.change(&topic.name, partition);
+        let mut change = self.cx.change(topic, index, partition);
+        let marks = change.marks().clone();
         let is_candidate = |replica| {
-            let is_complete = partition.isr.contains(&replica) || partition.elr.contains(&replica);
+            let is_eligible = partition.isr.contains(&replica) || partition.elr.contains(&replica);
+            let is_complete = is_eligible && !marks.is_crashed(replica);
             brokers.may_lead(replica) && (is_complete || !self.shorter.contains(&(topic.id, index, replica)))
         };
         change.elect(is_candidate, election_type);
@@ -171,12 +174,11 @@ impl ElectionBatch<'_, '_> {
             Election::Preferred => leader == partition.preferred_leader(),
             Election::Unclean => leader != partition.leader,
         };
-        match change.record(topic.id, index) {
-            Some(record) if succeeded => {
-                self.records.push(record.into());
-                Ok(ElectedLeader { leader, is_unclean, at_risk })
-            }
-            _ => Err(failure),
+        if !succeeded {
+            return Err(failure);
         }
+        self.records.extend(change.records(topic, index));
+        self.elections += 1;
+        Ok(ElectedLeader { leader, is_unclean, at_risk })
     }
 }

@@ -45,7 +45,7 @@ impl Command for FenceBrokers {
         let mut records: Vec<MetadataRecord> = self.0.iter().map(fence).collect();
         let ids: Vec<i32> = self.0.iter().map(|(id, _)| *id).collect();
         let others = |replica: i32| !ids.contains(&replica) && cx.image.brokers.may_lead(replica);
-        records.extend(changes_on(cx, &ids, |change, _, _| {
+        records.extend(changes_on(cx, &ids, |change, _| {
             // The leader goes last. It has the longest log, and stays in an ISR that would otherwise be empty.
             let leader = change.leader();
             let ordered = ids.iter().filter(|id| **id != leader).chain(ids.iter().filter(|id| **id == leader));

@@ -14,10 +14,7 @@ use super::{
     Command, Context, Decision, MAX_PARTITIONS_PER_REQUEST,
     brokers::{UnknownBroker, registered},
 };
-use crate::{
-    election::{Change, RestartState},
-    record::MetadataRecord,
-};
+use crate::{election::RestartState, record::MetadataRecord};
 
 /// A replica whose log ends, or may end, before the offset it acknowledged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -67,7 +64,7 @@ impl Command for ReportLosses {
             if !seen.insert((short.topic_id, short.partition)) || !partition.replicas.contains(&self.id) {
                 continue;
             }
-            let change = Change::of(partition, cx.min_insync(&topic.name));
+            let change = cx.change(topic, short.partition, partition);
             let change = change.restarted(self.id, short.restart_state(), others).ready(alive).completed(alive);
             records.extend(change.records(topic, short.partition));
         }

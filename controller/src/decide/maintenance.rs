@@ -54,7 +54,7 @@ impl Command for VacateBrokers {
             for (index, partition) in (0..).zip(&topic.partitions) {
                 // The change of the metadata wakes the balancer for the rest.
                 if records.len() < MAX_PARTITIONS_PER_REQUEST && can_move(cx.image, &maintained, partition) {
-                    let mut change = cx.change(&topic.name, partition);
+                    let mut change = cx.change(topic, index, partition);
                     change.elect(may_lead, ElectionType::Any);
                     records.extend(change.completed(may_lead).records(topic, index));
                 }

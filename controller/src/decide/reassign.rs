@@ -19,7 +19,7 @@ use crate::{
     election::{Change, Reassigned},
     image::{MetadataImage, PartitionImage, SharedImage, TopicImage},
     placement::{self, AssignmentError},
-    record::PartitionChangeRecord,
+    record::MetadataRecord,
 };
 
 /// Starts or cancels reassignments. Each partition succeeds or fails independently.
@@ -72,7 +72,7 @@ impl Command for AlterPartitionReassignments {
     type Response = Reassignments;
 
     fn decide(self, cx: &mut Context<'_>) -> Decision<Reassignments> {
-        let mut records: Vec<PartitionChangeRecord> = Vec::new();
+        let mut changes: Vec<Vec<MetadataRecord>> = Vec::new();
         let mut seen = BTreeSet::new();
         let mut response = Vec::with_capacity(self.topics.len().min(1_000));
         for (name, partitions) in self.topics {
@@ -81,20 +81,20 @@ impl Command for AlterPartitionReassignments {
             for (index, target) in partitions {
                 let found = topic.and_then(|topic| Some((&**topic, topic.partition(index)?)));
                 let decided = match found {
-                    _ if records.len() >= MAX_PARTITIONS_PER_REQUEST => Err(ReassignError::TooMany),
+                    _ if changes.len() >= MAX_PARTITIONS_PER_REQUEST => Err(ReassignError::TooMany),
                     None => Err(ReassignError::Unknown),
                     Some((topic, _)) if !seen.insert((topic.id, index)) => Err(ReassignError::Duplicate),
                     Some((topic, partition)) => {
                         let target = target.as_deref();
-                        reassign(cx, topic, partition, target, self.allow_factor_change)
-                            .map(|change| change.record(topic.id, index))
+                        reassign(cx, topic, index, partition, target, self.allow_factor_change)
+                            .map(|change| change.records(topic, index).collect::<Vec<_>>())
                     }
                 };
-                results.push((index, decided.map(|record| records.extend(record))));
+                results.push((index, decided.map(|records| changes.extend((!records.is_empty()).then_some(records)))));
             }
             response.push((name, results));
         }
-        Decision { records: records.into_iter().map(Into::into).collect(), response }
+        Decision { records: changes.into_iter().flatten().collect(), response }
     }
 }
 
@@ -136,6 +136,7 @@ impl Command for PlannedReassignments {
 fn reassign<'a>(
     cx: &Context<'_>,
     topic: &TopicImage,
+    index: i32,
     partition: &'a PartitionImage,
     target: Option<&[i32]>,
     allow_factor_change: bool,
@@ -157,7 +158,7 @@ fn reassign<'a>(
         return Err(ReassignError::NobodyInSync);
     }
     let directory_of = |replica| placement::directory_of(brokers.get(replica).map(|broker| &**broker));
-    let change = cx.change(&topic.name, partition).reassigned(to, directory_of);
+    let change = cx.change(topic, index, partition).reassigned(to, directory_of);
     Ok(change.completed(|replica| brokers.may_lead(replica)))
 }
 

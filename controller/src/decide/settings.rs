@@ -13,7 +13,8 @@ use serde::{Deserialize, Serialize};
 
 use super::configs::clear_elrs;
 use super::subjects::{CLUSTER_SETTINGS, NODE_SETTINGS};
-use super::{LOG_DURABILITY, MIN_INSYNC_REPLICAS};
+use super::{LOG_DURABILITY, MIN_INSYNC_REPLICAS, TopicDefaults, syncs};
+use crate::durability::Durability;
 use crate::image::{ConfigResource, MetadataImage};
 use crate::record::MetadataRecord;
 
@@ -50,7 +51,7 @@ pub const DURABILITY: Setting = Setting {
     key: LOG_DURABILITY,
     default: "fsync",
     decided_by: Role::Broker,
-    safety: |value| (value == "fsync").into(),
+    safety: |value| Durability::parse(value).map_or(0, |durability| durability as u32),
 };
 pub const UNCLEAN_ELECTION: Setting = Setting {
     key: "unclean.leader.election.enable",
@@ -148,6 +149,7 @@ impl ReportSettings {
                 records.extend(clear_elrs(image.topics.all().filter(|topic| inherits(&topic.name))));
             }
         }
+        records.extend(syncs::on_config_changes(image, &TopicDefaults::default(), &records));
         records
     }
 }

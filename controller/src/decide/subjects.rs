@@ -15,6 +15,7 @@ use super::log_starts::LogStart;
 use super::mirrors::Gaps;
 use super::mirrors::reversal::{Origin, Rewind};
 use super::settings::FileSettings;
+use crate::durability::Marks;
 use crate::format::Gate;
 use crate::image::{Acl, ConfigResource, MetadataImage};
 use crate::raft::origin::Origin as ClusterOrigin;
@@ -44,6 +45,7 @@ subjects! {
     ORIGINS: <(Uuid, i32), Origin> = "mirror-origin", MirrorReversal, Plain;
     PROMOTED: <String, MirrorRecord> = "promoted-mirror", MirrorReversal, Plain;
     RECEIPT_KEY: <String, String> = "sqs-receipt-key", Annotations, Secret;
+    REPLICA_MARKS: <(Uuid, i32), Marks> = "replica-marks", MajoritySyncs, Plain;
     REWINDS: <(Uuid, i32), Rewind> = "mirror-rewind", MirrorReversal, Plain;
     SCHEMA_IDS: <String, i32> = "schema-ids", MirrorReversal, Plain;
     TIERED_STORE: <String, String> = "tiered-store", Annotations, Plain;
@@ -112,6 +114,15 @@ impl<K: Stored, V: Stored> Subject<K, V> {
         image.features.allows(self.row.gate)
     }
 
+    pub(crate) fn is_empty(&self, image: &MetadataImage) -> bool {
+        image.annotations().of(&self.name()).next().is_none()
+    }
+
+    /// Iterates over the keys that can be read.
+    pub(crate) fn keys<'a>(&self, image: &'a MetadataImage) -> impl Iterator<Item = K> + use<'a, K, V> {
+        image.annotations().of(&self.name()).filter_map(|(key, _)| K::decode(key))
+    }
+
     /// Returns a value as it is stored.
     pub(crate) fn text<'a>(&self, image: &'a MetadataImage, key: &K) -> Option<&'a str> {
         image.annotations().get(&self.name(), &key.encode())
@@ -161,7 +172,7 @@ macro_rules! stored {
 
 stored!(String, Uuid, i32, i64 => ToString::to_string, parse);
 stored!(Acl, BackupSeries, ClusterOrigin, ConfigResource, Gaps, LogStart => to_json, from_json);
-stored!(FileSettings, MirrorRecord, Origin, Rewind => to_json, from_json);
+stored!(FileSettings, Marks, MirrorRecord, Origin, Rewind => to_json, from_json);
 
 fn parse<T: FromStr>(text: &str) -> Option<T> {
     text.parse().ok()

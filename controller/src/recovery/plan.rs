@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use goatq_protocol::Uuid;
 
 use crate::{
+    durability::Marks,
     image::{MetadataImage, PartitionImage},
     record::{BrokerChangeRecord, BrokerEpochRecord, MetadataRecord, PartitionChangeRecord, ProducerIdsRecord},
 };
@@ -92,7 +93,9 @@ impl RecoveryPlan {
             (None, None) => return PartitionOutcome::Unavailable,
         };
         // A fenced broker takes over when it is unfenced, as the only member of the ISR.
-        let active = if image.brokers.may_lead(leader) { leader } else { crate::image::NO_LEADER };
+        // So does a marked replica, when it has compared its log.
+        let is_marked = Marks::of(image, (topic_id, partition_id)).is_crashed(leader);
+        let active = if image.brokers.may_lead(leader) && !is_marked { leader } else { crate::image::NO_LEADER };
         let new_epoch = PartitionChangeRecord { topic_id, partition_id, leader: active, ..Default::default() };
         // The partition log may be newer than the metadata log. Each record raises the leader epoch by one.
         let last_epoch = local.map_or(-1, |(_, log)| log.last_epoch);

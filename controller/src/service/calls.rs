@@ -47,6 +47,7 @@ use crate::{
         remote::{ChangeRemoteLog, RemoveRemoteLogs, SwapStoreAnnotation},
         settings::ReportSettings,
         sqs::SwapSqsValue,
+        syncs::ConfirmSyncs,
         tokens::{AlterToken, CreateToken, RemoveExpiredTokens},
         topics::{CreateTopics, DeleteTopics},
         undelete::{HideTopics, PurgeTopics, UndeleteTopic, UndeleteWithGrace},
@@ -195,7 +196,7 @@ calls! {
     AlterToken, CreateToken, RemoveExpiredTokens, RecordBackup,
     ConfigureWithOwner, SetMirrorOwner, SwapSqsValue,
     ChangeMirror, CreateMirror,
-    AllocateProducerIds, AlterPartition, AssignDirectories, ChangeBroker, CreateAcls,
+    AllocateProducerIds, AlterPartition, AssignDirectories, ChangeBroker, ConfirmSyncs, CreateAcls,
     DeleteAcls, DeleteTopics, ElectLongest, ReportLosses, UnregisterBroker;
     AlterConfigs, IncrementalAlterConfigs, CompareClock, CreatePartitions, CreateTopics, DescribeUsage, ReadSnapshot,
     AlterPartitionReassignments, BeginHandover, ElectLeaders, ExtendedReport,

@@ -3,6 +3,7 @@
 //! Each script step decides a request, prints the response and records, replays them, and checks that the image
 //! survives a snapshot round trip. Set `REWRITE=1` to regenerate the expected output.
 
+mod durabilities;
 mod periods;
 mod print;
 mod properties;

@@ -40,6 +40,7 @@ fn stored_strings_stay_as_released() {
         r#""properties":[{"key":"goatq.a","value":"b"}],"topics":".*","excluded_topics":"","groups":".*","#,
         r#""acls":true,"promoted":false,"removed":false}"#
     );
+    let marks = r#"{"crashed":{"1":2},"lossy":{"2":"possible","3":"certain"},"changing":{"1":0},"changed_in":7}"#;
     let pinned = [
         pin(ACCESS_KEYS, ["access-key", "GQAK", "{}"]),
         pin(BACKUPS, ["backup", "$ID", r#"{"location":"s3://b","announced_ms":2,"completed_ms":1}"#]),
@@ -57,6 +58,7 @@ fn stored_strings_stay_as_released() {
         pin(ORIGINS, ["mirror-origin", "$ID/0", origin]),
         pin(PROMOTED, ["promoted-mirror", "m", mirror]),
         pin(RECEIPT_KEY, ["sqs-receipt-key", "key", "ab12"]),
+        pin(REPLICA_MARKS, ["replica-marks", "$ID/3", marks]),
         pin(REWINDS, ["mirror-rewind", "$ID/3", r#"{"leader_epoch":1,"offset":7}"#]),
         pin(SCHEMA_IDS, ["schema-ids", "floor", "1000"]),
         pin(TIERED_STORE, ["tiered-store", "disk.1", "{}"]),
@@ -65,7 +67,7 @@ fn stored_strings_stay_as_released() {
     assert!(pinned.iter().map(|(name, ..)| *name).eq(ALL.iter().map(|row| row.name)), "pin every subject");
     for (name, level, is_secret) in pinned {
         let expected = match name {
-            "cluster-settings" | "node-settings" => 5,
+            "cluster-settings" | "node-settings" | "replica-marks" => 5,
             "log-start" | "mirror-origin" | "mirror-rewind" | "promoted-mirror" | "schema-ids" => 4,
             _ => 3,
         };

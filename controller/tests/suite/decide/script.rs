@@ -19,6 +19,7 @@ use goatq_controller::{
         reassign::AlterPartitionReassignments,
         topics::{CreateTopics, DeleteTopics, ManualAssignment, NewTopic, TopicReference},
     },
+    durability::{Durability, Marks},
     entropy::Entropy,
     feature::SupportedFeatures,
     image::{ConfigKind, ConfigResource, Endpoint, MetadataDelta, MetadataImage, records},
@@ -45,7 +46,7 @@ impl ConfigValidator for TestValidator {
                 "retention.ms" | "log.retention.ms" => value.parse::<i64>().is_ok(),
                 "cleanup.policy" => value.split(',').all(|item| matches!(item, "" | "compact" | "delete")),
                 "interval.ms" => true,
-                "durability" => ["fsync", "page-cache"].contains(&value.as_str()),
+                "durability" => Durability::parse(value).is_some(),
                 "min.insync.replicas" => value.parse::<usize>().is_ok(),
                 _ => return Err(InvalidConfig(format!("Unknown config name: {key}"))),
             };
@@ -141,12 +142,16 @@ fn nullable(value: &str) -> Option<bytestring::ByteString> {
 
 impl Harness {
     pub(crate) fn step(&mut self, case: &TestCase) -> String {
-        let lines: Vec<Line> = case.input.lines().map(Line::parse).collect();
-        let validate = case.args.contains_key("validate");
-        match case.directive.as_str() {
-            "cluster" => self.cluster(&case.args),
+        self.execute(&case.directive, &case.args, &case.input)
+    }
+
+    pub(crate) fn execute(&mut self, directive: &str, args: &HashMap<String, Vec<String>>, input: &str) -> String {
+        let lines: Vec<Line> = input.lines().map(Line::parse).collect();
+        let validate = args.contains_key("validate");
+        match directive {
+            "cluster" => self.cluster(args),
             "defaults" => {
-                let line = Line::parse(&format!("defaults {}", case.input));
+                let line = Line::parse(&format!("defaults {input}"));
                 self.defaults = TopicDefaults {
                     num_partitions: line.number("partitions", 1),
                     replication_factor: line.number("rf", 1),
@@ -188,8 +193,8 @@ impl Harness {
             "directories" => lines.iter().map(|line| self.directories(line)).collect(),
             "lost" => lines.iter().map(|line| self.lost(line)).collect(),
             "assign" => lines.iter().map(|line| self.assign(line)).collect(),
-            "elect" => self.elect(&case.args, &lines),
-            "reassign" => self.reassign(&case.args, &lines),
+            "elect" => self.elect(args, &lines),
+            "reassign" => self.reassign(args, &lines),
             "producer-ids" => lines
                 .iter()
                 .map(|line| {
@@ -200,8 +205,8 @@ impl Harness {
                     })
                 })
                 .collect(),
-            "alter-partition" => self.alter_partition(&case.args, &lines),
-            "show" => print::show(&self.image, &case.args),
+            "alter-partition" => self.alter_partition(args, &lines),
+            "show" => print::show(&self.image, args),
             other => panic!("unknown directive: {other}"),
         }
     }
@@ -255,7 +260,7 @@ impl Harness {
                 && before.features == self.image.features
         );
         for topic in self.image.topics.iter() {
-            for partition in &topic.partitions {
+            for (index, partition) in (0..).zip(&topic.partitions) {
                 assert!(partition.isr.iter().all(|replica| partition.replicas.contains(replica)));
                 assert!(!partition.has_leader() || partition.isr.contains(&partition.leader));
                 assert_eq!(partition.isr.is_empty(), !partition.last_known_elr.is_empty());
@@ -263,7 +268,9 @@ impl Harness {
                 let mut moving = partition.adding_replicas.iter().chain(&partition.removing_replicas);
                 assert!(moving.all(|replica| partition.replicas.contains(replica)));
                 let target = partition.target_replicas();
-                assert!(!partition.is_reassigning() || target.iter().any(|replica| !partition.isr.contains(replica)));
+                let marks = Marks::of(&self.image, (topic.id, index));
+                let is_awaited = |id: &i32| !partition.isr.contains(id) || marks.former_syncs(*id).is_some();
+                assert!(!partition.is_reassigning() || target.iter().any(is_awaited));
             }
         }
     }

@@ -1,0 +1,93 @@
+//! Changes of the number of syncs that a commit needs; see [`crate::durability`].
+//!
+//! Leaders apply a higher number at once, but the last records were committed with the former one. Elections therefore
+//! go by the former number for each replica, until that replica has confirmed a sync of its log.
+
+use std::collections::BTreeSet;
+
+use goatq_protocol::Uuid;
+use serde::{Deserialize, Serialize};
+
+use super::brokers::{UnknownBroker, registered};
+use super::subjects::REPLICA_MARKS;
+use super::{Command, Context, DURABILITY, Decision, LOG_DURABILITY, MAX_PARTITIONS_PER_REQUEST, TopicDefaults};
+use crate::durability::Marks;
+use crate::election::Change;
+use crate::image::MetadataImage;
+use crate::record::MetadataRecord;
+use crate::replay::replay;
+
+/// Returns the records that must follow `changes` in the same entry, for the topics whose durability they change.
+pub(super) fn on_config_changes(
+    before: &MetadataImage,
+    defaults: &TopicDefaults,
+    changes: &[MetadataRecord],
+) -> Vec<MetadataRecord> {
+    let sets_durability = |record: &MetadataRecord| match record {
+        MetadataRecord::Config(record) => [DURABILITY, LOG_DURABILITY].contains(&&*record.key),
+        _ => false,
+    };
+    let mut records = Vec::new();
+    if !REPLICA_MARKS.is_allowed(before) || !changes.iter().any(sets_durability) {
+        return records;
+    }
+    let mut after = before.clone();
+    if changes.iter().any(|record| replay(&mut after, record).is_err()) {
+        // The writer meets the same error, and refuses the command.
+        return records;
+    }
+    for topic in after.topics.all() {
+        let former = defaults.durability(before, &topic.name);
+        let durability = defaults.durability(&after, &topic.name);
+        if former == durability {
+            continue;
+        }
+        let min_insync = defaults.min_insync(&after, &topic.name);
+        for (index, partition) in (0..).zip(&topic.partitions) {
+            let change = Change::of(partition, min_insync).under(durability, Marks::of(&after, (topic.id, index)));
+            let change = change.changed_from(former).completed(|replica| after.brokers.may_lead(replica));
+            records.extend(change.records(topic, index));
+        }
+    }
+    records
+}
+
+/// A replica that has applied a change, and then synced its log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SyncedReplica {
+    pub topic_id: Uuid,
+    pub partition: i32,
+    /// See [`Marks::change_to_confirm`].
+    pub changed_in: i32,
+}
+
+/// A broker's confirmation of its replicas. It may complete their reassignments.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct ConfirmSyncs {
+    pub id: i32,
+    pub epoch: i64,
+    /// Entries past the first 10,000 must be sent again.
+    pub replicas: Vec<SyncedReplica>,
+}
+
+impl Command for ConfirmSyncs {
+    type Response = Result<(), UnknownBroker>;
+
+    fn decide(self, cx: &mut Context<'_>) -> Decision<Self::Response> {
+        if let Err(unknown) = registered(cx.image, self.id, self.epoch) {
+            return Decision::unchanged(Err(unknown));
+        }
+        let mut seen = BTreeSet::new();
+        let mut records = Vec::new();
+        for synced in self.replicas.into_iter().take(MAX_PARTITIONS_PER_REQUEST) {
+            let Some(topic) = cx.image.topics.any_by_id(&synced.topic_id) else { continue };
+            let Some(partition) = topic.partition(synced.partition) else { continue };
+            if seen.insert((synced.topic_id, synced.partition)) {
+                let change = cx.change(topic, synced.partition, partition).confirmed(self.id, synced.changed_in);
+                let change = change.completed(|replica| cx.image.brokers.may_lead(replica));
+                records.extend(change.records(topic, synced.partition));
+            }
+        }
+        Decision { records, response: Ok(()) }
+    }
+}
