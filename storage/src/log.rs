@@ -410,6 +410,12 @@ impl Log {
         self.state.lock().sealed.len() + 1
     }
 
+    /// Returns the end of the records that survive a power failure, whatever durability they were written with.
+    #[doc(hidden)]
+    pub fn synced_end(&self) -> i64 {
+        self.state.lock().synced
+    }
+
     /// Returns the offset below which everything is checkpointed.
     pub fn recovery_point(&self) -> i64 {
         self.state.lock().recovery_point

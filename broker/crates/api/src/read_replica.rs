@@ -1,7 +1,7 @@
 //! ReadReplica, a private request: a broker reads this replica's batches, to repair its own.
 
 use bytes::Bytes;
-use goatq_controller::image::AclOperation;
+use goatq_controller::image::{AclOperation, NO_LEADER};
 use goatq_net::Outcome;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::wire::Versioned;
@@ -23,6 +23,10 @@ async fn read(cx: &RequestContext, body: Bytes) -> Result<ReadReplicaResponse, E
         ReadReplicaRequest::from_bytes(body, VERSION).map_err(|_| ErrorCode::InvalidRequest)?;
     let partition = cx.node.partitions.any_by_id(topic_id, partition).ok_or(ErrorCode::NotLeaderOrFollower)?;
     partition.check_replica(-1).map_err(leader_code)?;
+    let partition_epoch = match partition.leader().0 {
+        NO_LEADER => partition.comparable_epoch(|| cx.node.controller.image()),
+        _ => None,
+    };
     let log = partition.log();
     let previous_epoch = || log.epoch_at(offset.saturating_sub(1)).unwrap_or(-1);
     let mut response = ReadReplicaResponse {
@@ -34,6 +38,7 @@ async fn read(cx: &RequestContext, body: Bytes) -> Result<ReadReplicaResponse, E
         first_dirty_offset: log.first_dirty_offset(),
         is_unconfirmed: log.unconfirmed_from().is_some_and(|from| from < offset && offset < log.log_end_offset()),
         missing_until: i64::MAX,
+        partition_epoch: partition_epoch.unwrap_or(-1),
         ..Default::default()
     };
     let mut missing = std::iter::once(i64::MIN..log.log_start_offset()).chain(log.damaged_offsets());

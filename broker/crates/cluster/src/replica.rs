@@ -1,6 +1,7 @@
 //! Background work on local replicas: fetching from leaders, ISR changes, repair, moves, retention and compaction.
 
 mod backlog;
+pub mod confirm;
 pub mod fetcher;
 pub mod in_sync;
 pub mod internal_topics;

@@ -8,6 +8,7 @@ use goatq_controller::Controller;
 use goatq_controller::decide::elect_leaders::{ElectLeaders, ElectedLeaders, Election};
 use goatq_controller::decide::settings::UNCLEAN_ELECTION;
 use goatq_controller::decide::{Command, Context, Decision};
+use goatq_controller::durability::Marks;
 use goatq_controller::election::{ElectionType, elect};
 use goatq_controller::image::{ConfigResource, MetadataDelta, MetadataImage, NO_LEADER, PartitionImage};
 
@@ -41,6 +42,14 @@ fn may_need_election(before: &MetadataImage, after: &MetadataImage) -> bool {
         || partitions.any(|partition| !partition.has_leader())
 }
 
+/// Returns whether enough brokers run for a marked replica to take over without a loss.
+fn is_recovering(image: &MetadataImage, marks: &Marks, partition: &PartitionImage) -> bool {
+    let is_alive = |id| image.brokers.may_lead(id);
+    let can_recover =
+        |id| is_alive(id) && marks.may_recover(partition, id) && marks.has_quorum(partition, id, is_alive);
+    partition.replicas.iter().copied().any(can_recover)
+}
+
 impl UncleanElections {
     pub fn new(config: &LiveConfig) -> Self {
         let enabled_by_default = config.settings().get(KEY).is_some_and(is_true);
@@ -51,14 +60,16 @@ impl UncleanElections {
     fn due(self, image: &MetadataImage) -> Vec<(ByteString, Vec<i32>)> {
         let value = |resource| image.configs.value(&resource, KEY).map(is_true);
         let default = value(ConfigResource::broker(self.node_id)).or(UNCLEAN_ELECTION.cluster_wide(image).map(is_true));
-        let is_electable = |partition: &PartitionImage| {
+        let is_electable = |key, partition: &PartitionImage| {
             !partition.has_leader()
+                && !is_recovering(image, &Marks::of(image, key), partition)
                 && elect(partition, |id| image.brokers.may_lead(id), ElectionType::Unclean).leader != NO_LEADER
         };
         let mut due = Vec::new();
         for topic in image.topics.iter() {
             if value(ConfigResource::topic(&*topic.name)).or(default).unwrap_or(self.enabled_by_default) {
-                let indexes = (0..topic.partition_count()).filter(|i| topic.partition(*i).is_some_and(is_electable));
+                let indexes = (0..topic.partition_count())
+                    .filter(|i| topic.partition(*i).is_some_and(|it| is_electable((topic.id, *i), it)));
                 due.push((topic.name.clone(), indexes.collect::<Vec<_>>()));
             }
         }

@@ -8,6 +8,8 @@ use std::sync::Arc;
 use goatq_auth::quotas::entity::Entity;
 use goatq_controller::capacity::Capacity;
 use goatq_controller::decide::{ConfigValidator, InvalidConfig};
+use goatq_controller::durability::Durability;
+use goatq_controller::format::Gate;
 use goatq_controller::image::{ConfigKind, ConfigResource, MetadataImage};
 
 use super::group::streams::StreamsSettings;
@@ -61,6 +63,19 @@ fn check_topic(values: &BTreeMap<String, String>, changed: &[&str]) -> Checked {
         }
         _ => Ok(()),
     }
+}
+
+fn check_durability(values: &BTreeMap<String, String>, level: i16) -> Checked {
+    let needed = Gate::MajoritySyncs.level();
+    for key in ["durability", "log.durability"] {
+        if level < needed && values.get(key).and_then(|it| Durability::parse(it)) == Some(Durability::FsyncMajority) {
+            return reject(format!(
+                "{key}=fsync-majority needs format level {needed}, but the cluster is at {level}; raise it with \
+                 `goatq cluster upgrade`."
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// Validates a group's overrides, including against the broker-level bounds.
@@ -209,6 +224,7 @@ impl ConfigValidator for TableValidator {
             queue::registry::check_loop(image, &resource.name, values).map_err(InvalidConfig)?;
         }
         let level = image.features.format_level();
+        check_durability(values, level)?;
         if resource.kind == ConfigKind::Topic {
             schemas::validate(&resource.name, values, level).map_err(InvalidConfig)?;
         }
@@ -263,4 +279,18 @@ pub fn is_sensitive(kind: ConfigKind, key: &str) -> bool {
     };
     // As in Kafka, unknown keys are treated as sensitive.
     key.is_none_or(|key| key.kind == Kind::Password)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_majority_of_syncs_needs_level_5() {
+        for key in ["durability", "log.durability"] {
+            let check = |value: &str, level| check_durability(&[(key.to_owned(), value.to_owned())].into(), level);
+            assert!(check("fsync-majority", 4).unwrap_err().0.contains("goatq cluster upgrade"));
+            assert_eq!([check("fsync-majority", 5), check("fsync", 4)], [Ok(()), Ok(())]);
+        }
+    }
 }

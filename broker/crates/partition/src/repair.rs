@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
+use goatq_controller::image::{PartitionImage, SharedImage};
 use goatq_controller::planted::Planted;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -49,6 +50,8 @@ pub struct LogEnd {
 #[derive(Debug, Default)]
 pub(crate) struct RepairState {
     opened_end: Mutex<OpenedEnd>,
+    /// The partition epoch of the last assignment.
+    applied_epoch: Mutex<Option<i32>>,
     /// Whether acknowledged records may be missing from the log's end, and no leader has been compared with it since.
     has_suspect_end: AtomicBool,
     /// Whether a report waits in the queue of the repair task.
@@ -142,6 +145,38 @@ impl Partition {
         if self.repair.has_suspect_end.swap(false, Ordering::AcqRel) {
             self.log().report_uncertain_end();
         }
+    }
+
+    /// Records that this assignment is in effect. A disk that hangs can delay that beyond the rest of its image.
+    pub fn on_applied(&self, assigned: &PartitionImage) {
+        *self.repair.applied_epoch.lock() = Some(assigned.partition_epoch);
+    }
+
+    pub fn has_applied(&self, assigned: &PartitionImage) -> bool {
+        *self.repair.applied_epoch.lock() == Some(assigned.partition_epoch)
+    }
+
+    /// Returns the partition epoch in which this log counts in a comparison after a crash. The replica has applied
+    /// that epoch, and its marks show whatever the log has lost. Call before reading the log.
+    pub fn comparable_epoch(&self, newest_image: impl FnOnce() -> SharedImage) -> Option<i32> {
+        // A log forgets its loss once the newest image has the report.
+        if self.is_failed() || self.is_stalled() || self.log().loss().is_some() {
+            return None;
+        }
+        let image = newest_image();
+        let assigned = image.topics.any_by_id(&self.topic_id())?.partition(self.index())?;
+        self.has_applied(assigned).then_some(assigned.partition_epoch)
+    }
+
+    /// Returns whether a planted defect lets this marked replica lead with the log that it has.
+    pub fn skips_comparison(&self) -> bool {
+        let is_cleared = |planted: Planted| planted.clears_crash_mark_on_restart() && !self.opened_end().is_uncertain;
+        self.context.planted.is_some_and(|planted| planted.skips_comparison() || is_cleared(planted))
+    }
+
+    /// Returns whether the comparison without a fence is planted.
+    pub fn compares_without_fence(&self) -> bool {
+        self.context.planted.is_some_and(Planted::compares_without_fence)
     }
 
     /// Returns whether the repair that drops intact batches is planted.

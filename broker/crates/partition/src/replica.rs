@@ -228,8 +228,8 @@ impl Partition {
         Ok(true)
     }
 
-    /// Appends another replica's batches, which continue a log that ends at `end` with `last_epoch`. An empty log
-    /// restarts at `start`. Returns false if this replica leads, or if its log has changed. Blocks.
+    /// Appends another replica's batches, which continue a log that ends at `end` with `last_epoch`. A log that ends
+    /// below `start` restarts there. Returns false if this replica leads, or if its log has changed. Blocks.
     #[doc(hidden)]
     pub fn append_restored(
         &self,
@@ -246,6 +246,11 @@ impl Partition {
         }
         if start > end {
             log.truncate_fully_and_start_at(start)?;
+            if batches.is_empty() {
+                self.publish(Some(start));
+                self.restart_durable();
+                return Ok(true);
+            }
         }
         self.align_log_start(batches.first(), 0)?;
         log.append(batches, AppendOptions { leader_epoch: self.leader_epoch(), origin: Origin::Replication, now_ms })?;

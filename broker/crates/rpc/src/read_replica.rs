@@ -37,4 +37,7 @@ pub struct ReadReplicaResponse {
     /// Without batches: whether the replica knows that the object store has the offset.
     #[field(tag = 1)]
     pub is_uploaded: bool,
+    /// The partition epoch in which this log counts in a comparison after a crash, or -1.
+    #[field(tag = 2, default = "-1")]
+    pub partition_epoch: i32,
 }

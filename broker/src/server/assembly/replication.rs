@@ -9,10 +9,12 @@ use goatq_cluster::lifecycle::{Registration, refresh_metadata, serve_handovers};
 use goatq_cluster::lost::LostBrokers;
 use goatq_cluster::metadata::applied::AppliedMetadata;
 use goatq_cluster::peers::{PeerConfig, Peers, TcpPeers};
+use goatq_cluster::replica::confirm::SyncConfirmer;
 use goatq_cluster::replica::fetcher::{FetcherConfig, FetcherParts, ReplicaFetchers};
 use goatq_cluster::replica::in_sync::IsrUpdater;
 use goatq_cluster::replica::moves::Mover;
 use goatq_cluster::replica::repair::SegmentRepairer;
+use goatq_cluster::replica::repair::recovery::CrashRecovery;
 use goatq_cluster::{fencing, probes};
 use goatq_config::{BrokerConfig, LiveConfig};
 use goatq_controller::decide::directories::PlacedReplica;
@@ -92,6 +94,32 @@ pub(super) fn start(
     starting.spawn(repairer.clone().run(corruptions, cancel.clone()));
     starting.spawn(watch_throttle_rates(node.config.clone(), node.throttles.clone(), cancel.clone()));
     repairer
+}
+
+/// Starts the task that confirms changes of the durability and of the replicas.
+pub(super) fn start_confirmer(starting: &StartupContext, node: &Node, registration: Registration) {
+    let confirmer = Arc::new(SyncConfirmer {
+        node_id: node.id,
+        controller: node.controller.clone(),
+        registration,
+        applied: node.applied.clone(),
+        partitions: node.partitions.clone(),
+        offload: node.offload,
+    });
+    starting.spawn_until_cancelled(confirmer.run());
+}
+
+/// Starts the tasks that complete this broker's logs from other replicas, for partitions that have no leader.
+pub(super) fn start_recoveries(
+    starting: &StartupContext,
+    node: &Node,
+    registration: Registration,
+    repairer: Arc<SegmentRepairer>,
+) {
+    starting.spawn_until_cancelled(repairer.clone().restore_lost_ends());
+    let counts = node.metrics.majority.clone();
+    let recovery = CrashRecovery { repairer, registration, health: starting.health.clone(), counts };
+    starting.spawn_until_cancelled(recovery.run());
 }
 
 /// Starts the tasks that report unreachable brokers to the voters, and this broker's fencing to the operator.

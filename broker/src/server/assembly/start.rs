@@ -315,6 +315,7 @@ async fn start_broker_lifecycle(
     let cancel = &starting.cancel;
     starting.spawn(report_directories(registration.clone(), misplaced, cancel.clone()));
     starting.spawn(report_later_losses(registration.clone(), losses, starting.offload, cancel.clone()));
+    replication::start_confirmer(starting, node, registration.clone());
     if node.config.current().quorum.is_standalone(node.id) {
         return Ok(());
     }
@@ -326,7 +327,7 @@ async fn start_broker_lifecycle(
         starting.stop.run_until_cancelled(repairer.restore_uncertain_ends()).await;
     }
     starting.stop.run_until_cancelled(wait_unfenced(registration)).await.transpose()?;
-    starting.spawn_until_cancelled(repairer.restore_lost_ends());
+    replication::start_recoveries(starting, node, registration.clone(), repairer);
     replication::watch_pauses(starting, node, registration.clone(), quorum_runtime);
     starting.spawn(send_heartbeats(registration.clone(), starting.health.clone(), cancel.clone()));
     Ok(())

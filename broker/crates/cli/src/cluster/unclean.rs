@@ -60,7 +60,8 @@ pub(super) async fn run(
         }
     } else {
         args.note(
-            "to avoid data loss, restart a broker from the last ISR; otherwise pass --elect to run unclean elections",
+            "to avoid data loss, restart a broker from the last ISR, or a majority of the replicas with \
+             durability=fsync-majority; otherwise pass --elect to run unclean elections",
         );
     }
     args.print(&json!({ "partitions": entries, "elections": elections }), String::new)?;

@@ -413,6 +413,7 @@ impl Parts {
             }
             let durability = Durability::of(image, partition.topic()).unwrap_or_default();
             partition.assign_with(assignment(assigned), CommitRule::new(durability, assigned), self.clock.monotonic());
+            partition.on_applied(assigned);
             partition.set_mirrored(is_mirrored);
             self.report_directory(key, assigned);
         }

@@ -7,6 +7,7 @@
 mod attempt;
 mod headers;
 mod log_end;
+pub mod recovery;
 mod sources;
 
 use std::collections::BTreeSet;

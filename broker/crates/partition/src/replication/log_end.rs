@@ -7,6 +7,7 @@
 //! The repair task gathers the facts and carries out the steps. The replication model runs the same rows, and a test
 //! compares them with `docs/internals/controller.md`.
 
+pub mod recovery;
 #[cfg(test)]
 pub(super) mod tests;
 
@@ -98,7 +99,7 @@ pub struct OwnEnd {
 }
 
 /// What another replica has from the end of the local log on.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct PeerEnd {
     pub node: i32,
     pub end: i64,

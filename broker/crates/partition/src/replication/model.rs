@@ -9,6 +9,7 @@
 //! bypassing it, and the model must detect that. An undetected fault reveals a blind spot.
 
 mod controller;
+mod durabilities;
 mod log;
 mod node;
 mod search;
@@ -31,6 +32,7 @@ const BASE: Scope = Scope {
     fetch_ahead: false,
     budget: ONCE,
     checkpoints: false,
+    majority: None,
     fault: None,
 };
 

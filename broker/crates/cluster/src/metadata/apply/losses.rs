@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use goatq_config::TopicConfig;
 use goatq_controller::decide::losses::ShortReplica;
+use goatq_controller::durability::Marks;
 use goatq_controller::image::MetadataImage;
 use goatq_partition::remote::RemoteLog;
 use goatq_partition::replication::log_end::{self, OpenedEnd};
@@ -34,12 +35,20 @@ impl Parts {
         }
     }
 
+    /// Returns the durability of a log's last records. The topic may have left `page-cache` while this node was down.
+    pub(super) fn written_with(&self, key: &PartitionKey, config: &TopicConfig, image: &MetadataImage) -> Durability {
+        match Marks::of(image, (key.id, key.index)).former_syncs(self.context.node_id) {
+            Some(0) => Durability::PageCache,
+            _ => config.log.durability,
+        }
+    }
+
     /// Checks that a log still has every record it acknowledged. If not, persists a loss marker before the log is used,
     /// and reports the loss.
     pub(super) fn check_loss(
         &self,
         key: &PartitionKey,
-        config: &TopicConfig,
+        page_cache: bool,
         log: &Arc<Log>,
         dir: &LogDir,
     ) -> Option<MissingRecords> {
@@ -48,7 +57,7 @@ impl Parts {
             committed: dir.high_watermark(&key.topic, key.index),
             loss: log.loss(),
             after_crash: dir.last_shutdown() == LastShutdown::Unclean,
-            page_cache: config.log.durability == Durability::PageCache,
+            page_cache,
         };
         let missing = returning::missing_records(&opened);
         let marked = match missing {

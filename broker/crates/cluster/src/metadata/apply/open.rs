@@ -14,6 +14,7 @@ use goatq_partition::directories::LogLocation;
 use goatq_partition::replication::returning::MissingRecords;
 use goatq_partition::{Partition, PartitionName};
 use goatq_storage::commit::group_commit::NoListener;
+use goatq_storage::config::{Durability, LogConfig};
 use goatq_storage::error::OpenError;
 use goatq_storage::log::Log;
 use goatq_storage::log_dir::{LastShutdown, LogDir, LogRequest, OpenLogError};
@@ -52,7 +53,7 @@ impl Parts {
                 topic: key.topic.to_string(),
                 partition: key.index,
                 topic_id: Some(key.id),
-                config: config.log.clone(),
+                config: LogConfig { durability: self.written_with(key, config, image), ..config.log.clone() },
                 listener: Arc::new(NoListener),
             };
             let requests = to_open.iter().map(|(key, config, _)| (PartitionKey::clone(key), request(key, config)));
@@ -114,7 +115,8 @@ impl Parts {
                     log.suspect_epochs_above(assigned.leader_epoch);
                 }
                 let lost_until = log.loss().and_then(|loss| loss.until);
-                let missing = self.check_loss(key, &config, &log, dir);
+                let page_cache = self.written_with(key, &config, image) == Durability::PageCache;
+                let missing = self.check_loss(key, page_cache, &log, dir);
                 let opened_end = self.opened_end(key, missing, dir, image);
                 self.keep_lost_offsets(key, &log, lost_until, image);
                 let partition = Partition::new(name, self.context.clone(), log, config, counts);
@@ -127,8 +129,11 @@ impl Parts {
                 partition.set_queue_config(TopicQueue::of(image, &key.topic));
                 partition.set_schema_validation(SchemaValidation::of(image, &key.topic));
                 self.set_remote(&partition, image);
-                if let Some(known) = dir.high_watermark(&key.topic, key.index) {
-                    partition.remember_committed(known, dir.last_shutdown() == LastShutdown::Unclean);
+                let after_crash = dir.last_shutdown() == LastShutdown::Unclean;
+                if !(after_crash && page_cache)
+                    && let Some(known) = dir.high_watermark(&key.topic, key.index)
+                {
+                    partition.remember_committed(known, after_crash);
                 }
                 self.partitions.insert(partition);
             }

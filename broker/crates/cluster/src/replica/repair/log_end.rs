@@ -9,6 +9,7 @@ use std::time::Duration;
 use futures_util::future::{BoxFuture, join_all};
 use futures_util::{StreamExt, stream};
 use goatq_controller::decide::alter_partition::{AlterPartition, NewIsr};
+use goatq_controller::durability::Marks;
 use goatq_controller::image::PartitionImage;
 use goatq_partition::replication::log_end::{OwnEnd, PeerEnd, Restore, RestoreStep, Stage};
 use goatq_partition::{Partition, verified_batches};
@@ -22,15 +23,16 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
+use super::recovery::{Compared, Copied};
 use super::{MAX_BACKOFF, MIN_BACKOFF, SegmentRepairer};
 
 /// The logs that a node compares at a time. Each holds about 1 MiB per replica.
-const MAX_LOGS: usize = 8;
+pub(super) const MAX_LOGS: usize = 8;
 /// The longest that the comparison delays a start without making progress.
 const START_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The brokers that have not responded. One round asks them only once.
-type Silent = Mutex<BTreeSet<i32>>;
+pub(super) type Silent = Mutex<BTreeSet<i32>>;
 
 /// Tells whether the copy of one log advances. Records that the others get meanwhile do not count, so that a busy
 /// leader cannot delay a start forever.
@@ -65,7 +67,10 @@ impl SegmentRepairer {
                         tracing::warn!(?partition, error, "cannot compare the last batch with other replicas");
                     }
                 }
-                self.copy_end(&partition, &assigned, Stage::Starting, silent, progress).await;
+                // A marked replica copies only once it has a quorum.
+                if !self.is_marked(&partition) {
+                    self.copy_end(&partition, &assigned, Stage::Starting, silent, progress).await;
+                }
             });
             let stalled = async { while timeout(START_TIMEOUT, progress.notified()).await.is_ok() {} };
             tokio::select! {
@@ -99,6 +104,18 @@ impl SegmentRepairer {
     /// Copies the lost records, and proposes an ISR of this replica if it has them all. Returns whether to try again.
     async fn try_to_return(&self, partition: &Arc<Partition>, silent: &Silent) -> bool {
         let Some(assigned) = self.assignment_of(partition) else { return false };
+        if assigned.last_known_elr == [self.node_id] && self.is_marked(partition) {
+            let compared = self.compare_marked(partition, &assigned, silent, &Copied::default()).await;
+            if !matches!(compared, Compared::Complete) {
+                log_limited!(
+                    partition.log_limiter,
+                    warn,
+                    ?partition,
+                    "the log has lost its end; waiting for intact replicas"
+                );
+                return true;
+            }
+        }
         match self.copy_end(partition, &assigned, Stage::Running, silent, &Notify::new()).await {
             RestoreStep::Done => return false,
             RestoreStep::StayOffline => {
@@ -129,6 +146,10 @@ impl SegmentRepairer {
             // The next image shows whether the proposal took effect.
             let _ = self.controller.submit(AlterPartition { broker_id: self.node_id, broker_epoch, partitions }).await;
         }
+    }
+
+    fn is_marked(&self, partition: &Partition) -> bool {
+        Marks::of(&self.controller.image(), (partition.topic_id(), partition.index())).is_crashed(self.node_id)
     }
 
     fn assignment_of(&self, partition: &Partition) -> Option<PartitionImage> {
@@ -223,7 +244,7 @@ impl SegmentRepairer {
     }
 }
 
-fn own_end(partition: &Partition) -> OwnEnd {
+pub(super) fn own_end(partition: &Partition) -> OwnEnd {
     let log = partition.log();
     OwnEnd {
         end: log.log_end_offset(),
@@ -233,7 +254,7 @@ fn own_end(partition: &Partition) -> OwnEnd {
     }
 }
 
-fn peer_end(node: i32, copy: &ReadReplicaResponse, offset: i64) -> PeerEnd {
+pub(super) fn peer_end(node: i32, copy: &ReadReplicaResponse, offset: i64) -> PeerEnd {
     PeerEnd {
         node,
         end: copy.log_end_offset,
@@ -245,7 +266,7 @@ fn peer_end(node: i32, copy: &ReadReplicaResponse, offset: i64) -> PeerEnd {
 }
 
 /// Returns where an empty log starts to copy. It can do without what the replica lacks if the object store has that.
-fn first_needed_offset(copy: &ReadReplicaResponse, remote_end: i64) -> i64 {
+pub(super) fn first_needed_offset(copy: &ReadReplicaResponse, remote_end: i64) -> i64 {
     if copy.missing_until <= remote_end { copy.missing_until.max(copy.log_start_offset) } else { copy.log_start_offset }
 }
 

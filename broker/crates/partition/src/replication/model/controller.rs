@@ -1,13 +1,14 @@
 //! The model's controller: one partition and its brokers, driven by the real controller logic.
 
-use goatq_controller::decide::alter_partition::{AlterPartitionError, NewIsr, check_isr};
-use goatq_controller::election::{Change, RestartState};
+use goatq_controller::decide::alter_partition::{AlterPartitionError, NewIsr, check_marked_isr};
+use goatq_controller::durability::{Durability, Marks};
+use goatq_controller::election::{Change, Reassigned, RestartState};
 use goatq_controller::image::PartitionImage;
 use goatq_controller::record::NO_LEADER_CHANGE;
 use goatq_protocol::Uuid;
 
 use super::super::leader::{IsrProposal, IsrResponse};
-use super::simulation::{Disks, Fault, Scope};
+use super::simulation::{Disks, Ending, Fault, Scope};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct Broker {
@@ -24,6 +25,11 @@ pub(super) struct Metadata {
     pub(super) isr: Vec<i32>,
     pub(super) elr: Vec<i32>,
     last_known_elr: Vec<i32>,
+    pub(super) replicas: Vec<i32>,
+    adding: Vec<i32>,
+    removing: Vec<i32>,
+    pub(super) durability: Durability,
+    pub(super) marks: Marks,
     pub(super) brokers: Vec<Broker>,
 }
 
@@ -32,13 +38,18 @@ pub(super) fn index(id: i32) -> usize {
 }
 
 impl Metadata {
-    pub(super) fn new(nodes: i32) -> Self {
-        let isr: Vec<i32> = (0..nodes).collect();
-        let brokers = isr.iter().map(|id| Broker { epoch: i64::from(*id), fenced: false }).collect();
+    pub(super) fn new(scope: &Scope) -> Self {
+        let isr: Vec<i32> = (0..scope.majority.map_or(scope.nodes, |majority| majority.factor)).collect();
+        let brokers = (0..scope.nodes).map(|id| Broker { epoch: i64::from(id), fenced: false }).collect();
         Self {
             leader: 0,
             leader_epoch: 1,
             partition_epoch: 1,
+            replicas: isr.clone(),
+            adding: Vec::new(),
+            removing: Vec::new(),
+            durability: scope.majority.map_or(Durability::Fsync, |majority| majority.durability),
+            marks: Marks::default(),
             isr,
             elr: Vec::new(),
             last_known_elr: Vec::new(),
@@ -46,8 +57,15 @@ impl Metadata {
         }
     }
 
-    pub(super) fn replicas(&self) -> Vec<i32> {
-        (0..).take(self.brokers.len()).collect()
+    /// Returns the syncs that a leader waits for.
+    pub(super) fn needed_syncs(&self, scope: &Scope) -> usize {
+        if scope.fault == Some(Fault::OneSyncCommits) { 1 } else { self.durability.needed_syncs(&self.image()) }
+    }
+
+    /// Returns a leader's minimum ISR.
+    pub(super) fn needed_in_sync(&self, scope: &Scope) -> usize {
+        let configured = if scope.fault == Some(Fault::MinInsyncIgnored) { 1 } else { scope.min_insync };
+        self.durability.needed_in_sync(&self.image(), configured)
     }
 
     pub(super) fn image(&self) -> PartitionImage {
@@ -55,21 +73,24 @@ impl Metadata {
             leader: self.leader,
             leader_epoch: self.leader_epoch,
             partition_epoch: self.partition_epoch,
-            replicas: self.replicas(),
+            replicas: self.replicas.clone(),
             isr: self.isr.clone(),
             elr: self.elr.clone(),
             last_known_elr: self.last_known_elr.clone(),
             unclean_epoch: -1,
             directories: Vec::new(),
-            adding_replicas: Vec::new(),
-            removing_replicas: Vec::new(),
+            adding_replicas: self.adding.clone(),
+            removing_replicas: self.removing.clone(),
         }
     }
 
     /// Computes a partition change and applies it.
     fn change(&mut self, scope: &Scope, change: impl FnOnce(Change<'_>) -> Change<'_>) {
         let image = self.image();
-        let Some(record) = change(Change::of(&image, scope.min_insync)).record(Uuid::ZERO, 0) else { return };
+        let unchanged = Change::of(&image, scope.min_insync).under(self.durability, self.marks.clone());
+        let (record, marks) = change(unchanged).completed(self.alive()).finish(Uuid::ZERO, 0);
+        self.marks = marks;
+        let Some(record) = record else { return };
         self.partition_epoch += 1;
         if record.leader != NO_LEADER_CHANGE {
             self.leader = record.leader;
@@ -78,6 +99,29 @@ impl Metadata {
         self.isr = record.isr.unwrap_or_else(|| self.isr.clone());
         self.elr = record.elr.unwrap_or_else(|| self.elr.clone());
         self.last_known_elr = record.last_known_elr.unwrap_or_else(|| self.last_known_elr.clone());
+        self.replicas = record.replicas.unwrap_or(image.replicas);
+        self.adding = record.adding_replicas.unwrap_or(image.adding_replicas);
+        self.removing = record.removing_replicas.unwrap_or(image.removing_replicas);
+    }
+
+    pub(super) fn configure(&mut self, durability: Durability, scope: &Scope) {
+        let former = std::mem::replace(&mut self.durability, durability);
+        let former = if scope.fault == Some(Fault::FormerSyncsForgotten) { durability } else { former };
+        self.change(scope, |change| change.changed_from(former));
+    }
+
+    pub(super) fn reassign(&mut self, target: Option<&[i32]>, scope: &Scope) {
+        let image = self.image();
+        let to = target.map_or_else(|| Reassigned::cancelled(&image), |target| Reassigned::to(&image, target));
+        if self.isr.iter().any(|id| to.replicas.contains(id)) {
+            self.change(scope, |change| change.reassigned(to, |_| Uuid::ZERO));
+        }
+    }
+
+    pub(super) fn confirm(&mut self, id: i32, broker_epoch: i64, changed_in: i32, scope: &Scope) {
+        if self.brokers[index(id)].epoch == broker_epoch {
+            self.change(scope, |change| change.confirmed(id, changed_in));
+        }
     }
 
     fn alive(&self) -> impl Fn(i32) -> bool + use<> {
@@ -98,12 +142,31 @@ impl Metadata {
     }
 
     /// Registers a restarted broker.
-    pub(super) fn register(&mut self, id: i32, scope: &Scope) {
+    pub(super) fn register(&mut self, id: i32, ending: Ending, scope: &Scope) {
         let newest = self.brokers.iter().map(|broker| broker.epoch).max().unwrap_or(0);
         self.brokers[index(id)] = Broker { epoch: newest + 1, fenced: scope.disks == Disks::Damaged };
         let trusted = scope.fault == Some(Fault::LossyStaysEligible);
         let returning = if trusted { RestartState::Complete } else { scope.disks.returning() };
-        self.report(id, returning, scope);
+        match ending {
+            Ending::Crash => {
+                let alive = self.alive();
+                let others = |other| other != id && alive(other);
+                self.change(scope, |change| change.crashed(id, returning, others).ready(&alive));
+            }
+            Ending::Clean => {
+                if scope.fault == Some(Fault::CleanRestartClearsMark) && self.marks.is_crashed(id) {
+                    self.marks = Marks::default();
+                }
+                self.report(id, RestartState::Complete, scope);
+            }
+            Ending::LostDisk => {
+                let marks = self.marks.clone();
+                self.report(id, RestartState::Unknown, scope);
+                if scope.fault == Some(Fault::LostDiskCounts) {
+                    self.marks = marks;
+                }
+            }
+        }
     }
 
     /// Handles what a restarted broker has found on its disk.
@@ -130,13 +193,16 @@ impl Metadata {
             _ => {}
         }
         let epoch_of = |id: i32| self.brokers.get(index(id)).filter(|broker| !broker.fenced).map(|broker| broker.epoch);
-        match check_isr(&self.image(), from, &new, epoch_of) {
+        match check_marked_isr(&self.image(), &self.marks, from, &new, epoch_of) {
             Ok(()) => {
                 let isr: Vec<i32> = new.isr.iter().map(|(id, _)| *id).collect();
                 let before = self.partition_epoch;
                 let alive = self.alive();
                 self.change(scope, |change| change.in_sync(isr.clone(), &alive).ready(&alive));
                 self.partition_epoch = before + 1;
+                if self.leader_epoch > proposal.leader_epoch {
+                    return IsrResponse::Superseded;
+                }
                 IsrResponse::Altered { partition_epoch: self.partition_epoch, isr }
             }
             Err(AlterPartitionError::Ineligible(_)) => IsrResponse::Ineligible,

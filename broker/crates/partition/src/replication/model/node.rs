@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use goatq_controller::durability::Durability;
+
 use super::super::follower::{FetchPosition, FetchRejection, Follower, Halt, ReplicaLog, Step};
 use super::super::leader::{
     BrokerStatus, Effects, FollowerFetch, IsrProposal, IsrResponse, Leader, LeaderStart, Replicas, has_diverged,
@@ -9,7 +11,7 @@ use super::super::leader::{
 use super::super::log_end::{DivergedStep, Divergence};
 use super::controller::{Broker, Metadata, index};
 use super::log::{ModelLog, Record, spans};
-use super::simulation::{EndState, Fault, Scope};
+use super::simulation::{EndState, Fault, RecoveryState, Scope};
 
 /// The time of every event except the leader's lag check, which runs at [`LATE`].
 pub(super) const NOW: Duration = Duration::from_secs(1);
@@ -47,6 +49,7 @@ pub(super) struct Node {
     /// Why the node halted the partition.
     pub(super) halted: Option<String>,
     pub(super) end: EndState,
+    pub(super) recovery: RecoveryState,
 }
 
 fn broker_status(brokers: &[Broker], id: i32) -> Option<BrokerStatus> {
@@ -69,6 +72,7 @@ impl Node {
             sent: None,
             halted: None,
             end: EndState::default(),
+            recovery: RecoveryState::default(),
         }
     }
 
@@ -90,23 +94,42 @@ impl Node {
 
     /// Returns the offset that the node treats as its durable end.
     fn durable_end(&self, scope: &Scope) -> i64 {
-        if scope.fault == Some(Fault::LeaderCountsUnsynced) { self.log.end() } else { self.log.durable_end() }
+        let counts_unsynced = self.is_cached() || scope.fault == Some(Fault::LeaderCountsUnsynced);
+        if counts_unsynced { self.log.end() } else { self.log.durable_end() }
+    }
+
+    fn is_cached(&self) -> bool {
+        self.recovery.applied.as_ref().is_some_and(|applied| applied.durability == Durability::PageCache)
+    }
+
+    pub(super) fn is_removed(&self) -> bool {
+        self.recovery.applied.as_ref().is_some_and(|applied| !applied.replicas.contains(&self.id))
     }
 
     pub(super) fn apply_metadata(&mut self, metadata: &Metadata, version: usize, scope: &Scope) -> Option<IsrProposal> {
         self.seen = version;
         self.brokers.clone_from(&metadata.brokers);
-        let replicas = metadata.replicas();
+        if scope.majority.is_some() {
+            self.recovery = RecoveryState::with(metadata);
+        }
+        if self.is_removed() {
+            let recovery = self.recovery.clone();
+            *self = Self { seen: version, broker_epoch: self.broker_epoch, recovery, ..Self::new(self.id) };
+            return None;
+        }
         let alone = [self.id];
         let blind = scope.fault == Some(Fault::HighWatermarkBeforeIsr);
         let isr = if blind { &alone[..] } else { &metadata.isr };
-        let replicas = Replicas { partition_epoch: metadata.partition_epoch, replicas: &replicas, isr };
+        let replicas = Replicas { partition_epoch: metadata.partition_epoch, replicas: &metadata.replicas, isr };
         let is_new = metadata.leader_epoch > self.leader_epoch;
         self.leader_epoch = metadata.leader_epoch;
         let effects = match &mut self.role {
-            Role::Leads(leader) if !is_new => leader.on_replicas(replicas, NOW),
+            Role::Leads(leader) if !is_new => {
+                leader.set_needed_syncs(metadata.needed_syncs(scope));
+                leader.on_assignment(replicas, metadata.needed_in_sync(scope), NOW)
+            }
             _ if !is_new => Effects::default(),
-            _ if metadata.leader == self.id => self.lead(replicas, scope),
+            _ if metadata.leader == self.id => self.lead(replicas, metadata, scope),
             _ => {
                 self.follow(metadata, scope);
                 Effects::default()
@@ -115,17 +138,18 @@ impl Node {
         self.apply_effects(effects, scope)
     }
 
-    fn lead(&mut self, replicas: Replicas<'_>, scope: &Scope) -> Effects {
+    fn lead(&mut self, replicas: Replicas<'_>, metadata: &Metadata, scope: &Scope) -> Effects {
         let start = LeaderStart {
             node: self.id,
             epoch: self.leader_epoch,
-            log_end: self.log.end(),
+            log_end: if scope.fault == Some(Fault::EarlierEpochCommitted) { 0 } else { self.log.end() },
             durable_end: self.durable_end(scope),
             high_watermark: self.high_watermark,
-            min_insync: if scope.fault == Some(Fault::MinInsyncIgnored) { 1 } else { scope.min_insync },
+            min_insync: metadata.needed_in_sync(scope),
             max_lag: MAX_LAG,
         };
-        let (leader, effects) = Leader::new(start, replicas, NOW);
+        let (mut leader, effects) = Leader::new(start, replicas, NOW);
+        leader.set_needed_syncs(metadata.needed_syncs(scope));
         (self.role, self.sent) = (Role::Leads(leader), None);
         effects
     }
@@ -194,14 +218,11 @@ impl Node {
     pub(super) fn next_fetch(&self, scope: &Scope) -> Option<(i32, FetchPosition, i64)> {
         let Role::Follows(follower, leader) = &self.role else { return None };
         let mut log = self.log.clone();
-        if scope.fault == Some(Fault::FollowerAcksUnsynced) {
+        if self.is_cached() || scope.fault == Some(Fault::FollowerAcksUnsynced) {
             log.durable = log.records.len();
         }
-        // Safety must not depend on the previous request, so the model fetches ahead at any time: also right after a
-        // change of the leader, with unsynced records that diverge.
-        let previous = FetchPosition { leader_epoch: self.leader_epoch, offset: 0, last_epoch: -1, log_start: 0 };
         let (mut position, durable_end) = match scope.fetch_ahead {
-            true => follower.fetch_ahead(&previous, &log, NOW)?,
+            true => follower.fetch(&log, NOW)?,
             false => follower.next_fetch(&log, NOW).map(|position| (position, position.offset))?,
         };
         if scope.fault == Some(Fault::EpochsNotCompared) {
@@ -288,6 +309,7 @@ impl Node {
     pub(super) fn crash(&mut self, kept: usize, scope: &Scope) {
         self.up = false;
         self.end = EndState::default();
+        self.recovery = RecoveryState::default();
         self.log.crash(kept);
         let known = if scope.checkpoints { self.high_watermark.min(self.log.end()) } else { 0 };
         (self.role, self.sent, self.high_watermark) = (Role::Idle, None, known);

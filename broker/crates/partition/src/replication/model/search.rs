@@ -17,7 +17,7 @@ pub(super) enum SearchResult {
     TooMany,
 }
 
-fn hash(state: &Simulation) -> u64 {
+fn hash(state: &impl Hash) -> u64 {
     let mut hasher = DefaultHasher::new();
     state.hash(&mut hasher);
     hasher.finish()
@@ -88,4 +88,43 @@ pub(super) fn walk(mut state: Simulation, seed: u64, steps: usize) -> Option<(Vi
         }
     }
     None
+}
+
+/// Runs a random walk, and passes its last state to `finish`. In each phase, some kinds of events are rare or frequent
+/// on each node. That gives slow disks, late metadata and crashes of many nodes, which an even choice hardly reaches.
+pub(super) fn walk_in_phases(
+    mut state: Simulation,
+    seed: u64,
+    steps: usize,
+    finish: impl FnOnce(Simulation) -> Result<(), Violation>,
+) -> Result<(), String> {
+    const PHASE: usize = 30;
+    let mut trace = Vec::new();
+    let mut result = Ok(());
+    for step in 0..steps {
+        let phase = hash(&(seed, step / PHASE));
+        let is_outage = phase.is_multiple_of(3) && step % PHASE >= PHASE - 4;
+        let weight = |event: &Event| match event {
+            Event::Crash { .. } if is_outage => 2_000,
+            Event::Append { .. } => 30,
+            _ if event.is_limited() => 1,
+            Event::Sync { node } | Event::Learn { node, .. } | Event::Restart { node }
+                if hash(&(phase, node, std::mem::discriminant(event))).is_multiple_of(3) =>
+            {
+                1
+            }
+            _ => 60,
+        };
+        let events = state.events();
+        let mut left = hash(&(phase, step)) % events.iter().map(weight).sum::<u64>().max(1);
+        let is_chosen = |event: &Event| left.checked_sub(weight(event)).map(|rest| left = rest).is_none();
+        let Some(event) = events.into_iter().find(is_chosen) else { break };
+        result = state.apply(&event).map_err(|what| format!("{what}\n{state:?}"));
+        trace.push(event);
+        if result.is_err() {
+            break;
+        }
+    }
+    let describe = |what| trace.iter().fold(what, |text, event| format!("{text}\n{event:?}"));
+    result.and_then(|()| finish(state)).map_err(describe)
 }

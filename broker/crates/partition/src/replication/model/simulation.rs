@@ -1,6 +1,8 @@
 //! The simulated cluster, its possible next events and its invariants.
 
+mod faults;
 mod log_end;
+mod majority;
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -12,8 +14,11 @@ use super::super::leader::{IsrProposal, IsrResponse};
 use super::controller::{Metadata, index};
 use super::log::Record;
 use super::node::{Node, Response, Role};
+pub(super) use faults::Fault;
 pub(super) use log_end::EndState;
 use log_end::{Damage, Evidence};
+use majority::Action;
+pub(super) use majority::{Ending, Majority, RecoveryState};
 
 /// Maximum in-flight fetch requests and responses per follower.
 const MAX_FETCHES: usize = 2;
@@ -72,91 +77,6 @@ impl Disks {
     }
 }
 
-/// A deliberately injected protocol bug.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(super) enum Fault {
-    /// The leader moves the high watermark without its followers.
-    HighWatermarkBeforeIsr,
-    /// The controller accepts a proposal with a stale partition epoch.
-    PartitionEpochNotChecked,
-    /// The controller adds a replica to the ISR even though it has restarted since its fetch (KIP-903).
-    BrokerEpochNotChecked,
-    /// A new follower truncates its log to its high watermark (before KIP-101).
-    TruncationToHighWatermark,
-    /// A leader acknowledges before its own sync.
-    LeaderCountsUnsynced,
-    /// A follower sends its next fetch before syncing.
-    FollowerAcksUnsynced,
-    /// The leader counts the offset of a fetch ahead as durable.
-    FetchAheadCounted,
-    /// A follower omits its last epoch, so divergence goes undetected.
-    EpochsNotCompared,
-    /// The high watermark passes a replica that is about to join (before KIP-497).
-    PendingIsrIgnored,
-    /// The high watermark advances while the ISR is below the minimum (before KIP-966).
-    MinInsyncIgnored,
-    /// A restarted node resumes in its previous leader epoch.
-    OldEpochAfterRestart,
-    /// A replica that may have lost records stays eligible for leadership (before KIP-966).
-    LossyStaysEligible,
-    /// A replica that has crashed copies nothing before it may lead.
-    TornEndTrusted,
-    /// A replica that has crashed takes an old checkpoint for its former end, and does not wait for all replicas.
-    CheckpointTakenForEnd,
-    /// The last in-sync replica returns without the records that it has lost.
-    ShortReplicaReturns,
-}
-
-impl Fault {
-    pub(super) const ALL: [Self; 15] = [
-        Self::HighWatermarkBeforeIsr,
-        Self::PartitionEpochNotChecked,
-        Self::BrokerEpochNotChecked,
-        Self::TruncationToHighWatermark,
-        Self::LeaderCountsUnsynced,
-        Self::FollowerAcksUnsynced,
-        Self::FetchAheadCounted,
-        Self::EpochsNotCompared,
-        Self::PendingIsrIgnored,
-        Self::MinInsyncIgnored,
-        Self::OldEpochAfterRestart,
-        Self::LossyStaysEligible,
-        Self::TornEndTrusted,
-        Self::CheckpointTakenForEnd,
-        Self::ShortReplicaReturns,
-    ];
-
-    /// Returns the smallest scope in which the fault causes a violation.
-    pub(super) fn scope(self) -> Scope {
-        let none = Budget { appends: 1, crashes: 0, fences: 0, ticks: 0, retries: 0, repeats: 0 };
-        let (min_insync, budget) = match self {
-            Self::HighWatermarkBeforeIsr => (1, none),
-            Self::PartitionEpochNotChecked => (1, Budget { ticks: 2, retries: 1, ..none }),
-            Self::BrokerEpochNotChecked => (1, Budget { crashes: 2, ..none }),
-            Self::TruncationToHighWatermark => (2, Budget { fences: 2, ..none }),
-            Self::LeaderCountsUnsynced | Self::FollowerAcksUnsynced | Self::FetchAheadCounted => {
-                (1, Budget { fences: 1, crashes: 1, ..none })
-            }
-            Self::EpochsNotCompared => (1, Budget { appends: 2, fences: 1, ..none }),
-            Self::PendingIsrIgnored => (1, Budget { appends: 2, ticks: 2, ..none }),
-            Self::MinInsyncIgnored => (2, Budget { ticks: 1, fences: 1, ..none }),
-            Self::OldEpochAfterRestart => (1, Budget { appends: 2, crashes: 1, ..none }),
-            Self::LossyStaysEligible => (2, Budget { crashes: 1, ..none }),
-            Self::TornEndTrusted | Self::ShortReplicaReturns => (1, Budget { crashes: 1, fences: 1, ..none }),
-            Self::CheckpointTakenForEnd => (1, Budget { appends: 0, crashes: 2, fences: 1, ..none }),
-        };
-        let disks = match self {
-            Self::BrokerEpochNotChecked | Self::LossyStaysEligible => Disks::Cached,
-            Self::TornEndTrusted | Self::CheckpointTakenForEnd | Self::ShortReplicaReturns => Disks::Damaged,
-            _ => Disks::Synced,
-        };
-        let late = self == Self::TruncationToHighWatermark;
-        let fetches = if late { Fetches::LateResponses } else { Fetches::Immediate };
-        let fetch_ahead = self == Self::FetchAheadCounted;
-        Scope { nodes: 2, fetch_ahead, min_insync, disks, fetches, budget, checkpoints: false, fault: Some(self) }
-    }
-}
-
 /// The bounds of a simulation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct Scope {
@@ -169,6 +89,7 @@ pub(super) struct Scope {
     pub(super) budget: Budget,
     /// Whether high watermarks survive a crash.
     pub(super) checkpoints: bool,
+    pub(super) majority: Option<Majority>,
     pub(super) fault: Option<Fault>,
 }
 
@@ -178,6 +99,7 @@ pub(super) enum Message {
     Response { to: i32, sent: FetchPosition, response: Response },
     Alter { from: i32, proposal: IsrProposal },
     Altered { to: i32, proposal: IsrProposal, response: IsrResponse },
+    Confirm { from: i32, broker_epoch: i64, changed_in: i32 },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -196,6 +118,20 @@ pub(super) enum Event {
     Resend { node: usize },
     Fence { node: usize },
     Unfence { node: usize },
+    Majority(Action),
+}
+
+impl Event {
+    /// Whether it uses up a budget. The other events are those of a cluster that is left alone.
+    pub(super) fn is_limited(&self) -> bool {
+        use Event::{Deliver, Fetch, Learn, Majority, Restart, Restore, Sync, Unfence};
+        match self {
+            Learn { .. } | Sync { .. } | Fetch { .. } | Restart { .. } | Restore { .. } | Unfence { .. } => false,
+            Majority(Action::Ask { .. } | Action::Compare { .. } | Action::Confirm { .. }) => false,
+            Deliver { duplicate, .. } => *duplicate,
+            _ => true,
+        }
+    }
 }
 
 /// A violated invariant.
@@ -214,6 +150,8 @@ pub(super) struct Simulation {
     damage: Damage,
     /// Whether nodes apply each metadata change at once.
     has_prompt_metadata: bool,
+    has_returns: bool,
+    has_slow_disks: bool,
 }
 
 impl fmt::Debug for Simulation {
@@ -228,7 +166,7 @@ impl fmt::Debug for Simulation {
 
 impl Simulation {
     pub(super) fn new(scope: Scope) -> Self {
-        let metadata = vec![(1, Metadata::new(scope.nodes))];
+        let metadata = vec![(1, Metadata::new(&scope))];
         let nodes = (0..scope.nodes).map(Node::new).collect();
         let mut simulation = Self {
             scope,
@@ -239,6 +177,8 @@ impl Simulation {
             appended: 0,
             damage: Damage::NotYet,
             has_prompt_metadata: false,
+            has_returns: true,
+            has_slow_disks: false,
         };
         for node in 0..simulation.nodes.len() {
             simulation.learn(node, 1);
@@ -261,6 +201,16 @@ impl Simulation {
     /// Leaves out delays of metadata, which allows a deeper search of other events.
     pub(super) fn with_prompt_metadata(self) -> Self {
         Self { has_prompt_metadata: true, ..self }
+    }
+
+    /// Keeps fenced nodes fenced, for the same reason.
+    pub(super) fn without_returns(self) -> Self {
+        Self { has_returns: false, ..self }
+    }
+
+    /// Delays syncs even if no crash is left.
+    pub(super) fn with_slow_disks(self) -> Self {
+        Self { has_slow_disks: true, ..self }
     }
 
     /// Returns the state in which the search for a fault begins.
@@ -287,15 +237,16 @@ impl Simulation {
                 events.push(Event::Fence { node: at });
             }
             if !node.up {
-                events.push(Event::Restart { node: at });
+                events.extend((self.has_returns || !fenced).then_some(Event::Restart { node: at }));
                 continue;
             }
-            if fenced && !node.end.is_starting() {
+            if fenced && self.has_returns && !node.end.is_starting() {
                 events.push(Event::Unfence { node: at });
             }
             self.events_of(at, node, &mut events);
             self.log_end_events(at, node, &mut events);
         }
+        events.extend(self.actions().into_iter().map(Event::Majority));
         for message in &self.network {
             events.push(Event::Deliver { message: message.clone(), duplicate: false });
             if budget.repeats > 0 && !matches!(message, Message::Alter { .. }) {
@@ -332,7 +283,7 @@ impl Simulation {
             let concerns = |message: &&Message| match message {
                 Message::Fetch { from, .. } => *from == node.id,
                 Message::Response { to, .. } => *to == node.id,
-                Message::Alter { .. } | Message::Altered { .. } => false,
+                Message::Alter { .. } | Message::Altered { .. } | Message::Confirm { .. } => false,
             };
             if !self.network.contains(&message) && self.network.iter().filter(concerns).count() < MAX_FETCHES {
                 events.push(Event::Fetch { node: at });
@@ -347,7 +298,7 @@ impl Simulation {
         if self.has_prompt_metadata {
             self.spread_metadata();
         }
-        if self.scope.budget.crashes == 0 {
+        if self.scope.budget.crashes == 0 && !self.has_slow_disks {
             // With no crashes left, syncing immediately makes no observable difference.
             let scope = self.scope;
             self.nodes.iter_mut().for_each(|node| node.sync(&scope));
@@ -388,6 +339,7 @@ impl Simulation {
             Event::Restart { node } => self.restart(*node),
             Event::LoseEnd { node, kept, evidence } => self.lose_end(*node, *kept, *evidence),
             Event::Restore { node } => self.restore(*node),
+            Event::Majority(action) => self.act(action),
             Event::Fence { node } => {
                 self.scope.budget.fences -= 1;
                 let (id, scope) = (self.nodes[*node].id, self.scope);
@@ -433,7 +385,9 @@ impl Simulation {
     fn decide<T>(&mut self, change: impl FnOnce(&mut Metadata) -> T) -> T {
         let (version, mut metadata) = self.metadata.last().expect("there is always metadata").clone();
         let result = change(&mut metadata);
-        self.metadata.push((version + 1, metadata));
+        if metadata != *self.newest() {
+            self.metadata.push((version + 1, metadata));
+        }
         result
     }
 
@@ -461,14 +415,15 @@ impl Simulation {
         self.forget_destroyed();
         self.network.retain(|message| match message {
             Message::Fetch { to, .. } | Message::Response { to, .. } | Message::Altered { to, .. } => *to != id,
-            Message::Alter { .. } => true,
+            Message::Alter { .. } | Message::Confirm { .. } => true,
         });
     }
 
     fn restart(&mut self, node: usize) {
         let (id, scope) = (self.nodes[node].id, self.scope);
+        let ending = std::mem::take(&mut self.nodes[node].recovery.ending);
         let epoch = self.decide(|metadata| {
-            metadata.register(id, &scope);
+            metadata.register(id, ending, &scope);
             metadata.brokers[index(id)].epoch
         });
         let version = self.metadata.last().map_or(0, |(version, _)| *version);
@@ -497,12 +452,13 @@ impl Simulation {
             Message::Alter { from, proposal } => {
                 let scope = self.scope;
                 let response = self.decide(|metadata| metadata.alter(*from, proposal, &scope));
-                if !matches!(response, IsrResponse::Altered { .. }) {
-                    self.metadata.pop();
-                }
                 self.network.insert(Message::Altered { to: *from, proposal: proposal.clone(), response });
             }
             Message::Altered { to, proposal, response } => self.altered(index(*to), proposal, response.clone()),
+            &Message::Confirm { from, broker_epoch, changed_in } => {
+                let scope = self.scope;
+                self.decide(|metadata| metadata.confirm(from, broker_epoch, changed_in, &scope));
+            }
         }
     }
 
@@ -515,11 +471,13 @@ impl Simulation {
     fn prune(&mut self) {
         let known: Vec<i32> = self.nodes.iter().map(|node| node.leader_epoch).collect();
         let newest = self.newest().leader_epoch;
+        let marks = self.newest().marks.clone();
         self.network.retain(|message| match message {
             Message::Fetch { to, sent, .. } | Message::Response { to, sent, .. } => {
                 sent.leader_epoch >= known[index(*to)]
             }
             Message::Alter { proposal, .. } => proposal.leader_epoch >= newest,
+            Message::Confirm { from, .. } => marks.former_syncs(*from).is_some(),
             Message::Altered { response: IsrResponse::Superseded, .. } => false,
             Message::Altered { to, proposal, .. } => proposal.leader_epoch >= known[index(*to)],
         });
@@ -542,7 +500,7 @@ impl Simulation {
             if let Some(halted) = &node.halted {
                 return Err(format!("node {at} stopped: {halted}"));
             }
-            if *was_up && node.up && node.high_watermark < *high_watermark {
+            if *was_up && node.up && !node.is_removed() && node.high_watermark < *high_watermark {
                 return Err(format!("the high watermark of node {at} decreased"));
             }
             let visible = node.log.below(node.high_watermark);
@@ -574,15 +532,18 @@ impl Simulation {
         Ok(())
     }
 
-    /// Checks that every replica eligible for leadership has the committed records on disk.
+    /// Checks that every replica eligible for leadership has the committed records that the controller expects.
     fn check_eligible(&self) -> Result<(), Violation> {
         let newest = self.newest();
         for id in newest.isr.iter().chain(&newest.elr) {
             let node = &self.nodes[index(*id)];
             // A loss only becomes visible when the node restarts.
             let lossy = self.scope.disks != Disks::Synced && (!node.up || node.end.is_starting());
-            let durable = &node.log.records[..node.log.durable];
-            if !lossy && !durable.starts_with(&self.committed) {
+            let trusted = match self.scope.majority {
+                Some(_) => self.trusted_records(node),
+                None => (!lossy).then_some(&node.log.records[..node.log.durable]),
+            };
+            if trusted.is_some_and(|records| !records.starts_with(&self.committed)) {
                 return Err(format!("replica {id} is eligible to lead but lacks committed records"));
             }
         }

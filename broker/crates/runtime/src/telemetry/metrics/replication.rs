@@ -76,11 +76,34 @@ impl Collector for ReplicationCounts {
 pub struct MajorityCounts {
     /// Advances of a high watermark past what an in-sync replica had synced.
     pub commits: Count,
+    /// Partitions that this node took over after a crash, for which it had to compare its log with other replicas.
+    pub compared_recoveries: Count,
+    /// Those for which it also had to copy records.
+    pub copied_recoveries: Count,
 }
 
 impl Collector for MajorityCounts {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        let help = "Commits that did not wait for the sync of every in-sync replica.";
-        Metric::counter(&mut encoder, "goatq_replication_majority_commits", help)?.count(&[], self.commits.get())
+        let counts = [
+            (
+                "goatq_replication_majority_commits",
+                "Commits that did not wait for the sync of every in-sync replica.",
+                &self.commits,
+            ),
+            (
+                "goatq_replication_compared_recoveries",
+                "Partitions taken over after a crash that needed a comparison with another replica.",
+                &self.compared_recoveries,
+            ),
+            (
+                "goatq_replication_copied_recoveries",
+                "Partitions taken over after a crash that needed records from another replica.",
+                &self.copied_recoveries,
+            ),
+        ];
+        for (name, help, count) in counts {
+            Metric::counter(&mut encoder, name, help)?.count(&[], count.get())?;
+        }
+        Ok(())
     }
 }

@@ -191,7 +191,7 @@ impl Simulation {
     }
 }
 
-fn peer_end(node: &Node, offset: i64) -> PeerEnd {
+pub(super) fn peer_end(node: &Node, offset: i64) -> PeerEnd {
     let previous = node.log.below(offset).last().filter(|_| offset <= node.log.end());
     PeerEnd {
         node: node.id,
