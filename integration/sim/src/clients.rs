@@ -4,6 +4,7 @@ pub(crate) mod bulk;
 pub(crate) mod churn;
 pub(crate) mod combined;
 pub(crate) mod damage_table;
+pub(crate) mod durabilities;
 pub(crate) mod fail_back;
 pub(crate) mod incidents;
 pub(crate) mod lasting;

@@ -56,6 +56,14 @@ impl Defect {
         ("empty-read-after-move", Self::Node(Planted::EmptyReadAfterMove)),
         #[cfg(feature = "planted")]
         ("split-coordinator-batch", Self::Node(Planted::SplitCoordinatorBatch)),
+        #[cfg(feature = "planted")]
+        ("one-sync-commits", Self::Node(Planted::OneSyncCommits)),
+        #[cfg(feature = "planted")]
+        ("lead-without-comparison", Self::Node(Planted::LeadWithoutComparison)),
+        #[cfg(feature = "planted")]
+        ("restart-clears-crash-mark", Self::Node(Planted::RestartClearsCrashMark)),
+        #[cfg(feature = "planted")]
+        ("unfenced-comparison", Self::Node(Planted::UnfencedComparison)),
     ];
 
     /// Looks up a defect by name.
@@ -97,6 +105,16 @@ impl Defect {
     pub fn needs_racing_reads(self) -> bool {
         self.planted().is_some_and(|planted| {
             planted.overlooks_retention() || planted.reads_gap_after_move() || planted.parses_split_batches()
+        })
+    }
+
+    /// Whether the defect shows only under `fsync-majority`.
+    pub fn needs_majority(self) -> bool {
+        self.planted().is_some_and(|planted| {
+            planted.commits_on_one_sync()
+                || planted.skips_comparison()
+                || planted.clears_crash_mark_on_restart()
+                || planted.compares_without_fence()
         })
     }
 

@@ -1,6 +1,7 @@
 //! Simulated disk faults: full, slow, corrupt and failed disks.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use goatq_storage::health::POISON_MARKER;
 use goatq_storage::io::Disk;
@@ -105,6 +106,17 @@ impl Machine {
     /// Completes the I/O stalled so far and stalls all later I/O.
     pub(super) fn step_slow_disk(&self) {
         self.state.lock().disk.stall(STALLED_FILES);
+    }
+
+    /// Holds back the asynchronous syncs and direct writes of every file, also after a crash.
+    pub(super) fn hold_writes(&self) {
+        self.disk().set_bandwidth(Some(0));
+    }
+
+    /// Completes the writes that were held back, and holds no more.
+    pub(super) fn release_writes(&self) {
+        self.disk().set_bandwidth(None);
+        self.disk().advance(Duration::ZERO);
     }
 
     /// Clears the disk fault, unless the disk has failed.

@@ -22,7 +22,10 @@ fn symptoms(defect: Defect) -> &'static [&'static str] {
         "high-watermark-before-isr" | "truncation-to-high-watermark" => {
             &["member lacks committed records", "record lost", "non-repeatable read"]
         }
-        "isr-without-epoch" => &["member lacks committed records"],
+        "one-sync-commits" => &["committed without a majority of syncs"],
+        "isr-without-epoch" | "lead-without-comparison" | "restart-clears-crash-mark" | "unfenced-comparison" => {
+            &["member lacks committed records"]
+        }
         "stale-controller" => {
             &["is not in the ISR", "member lacks committed records", "two leaders", "metadata diverged"]
         }

@@ -12,6 +12,7 @@ pub(super) mod good_copy;
 pub mod high_watermark;
 pub mod in_sync;
 pub(super) mod maintenance;
+pub(super) mod majority;
 pub(super) mod memory;
 pub mod metadata;
 pub(super) mod mirror;
@@ -27,6 +28,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use goatq_broker::node::Node;
 use goatq_broker::partition::Partition;
+use goatq_controller::image::MetadataImage;
 
 use goatq_traffic::checks::{Replica, Replicas};
 
@@ -69,6 +71,16 @@ pub(crate) fn despite_truncation() -> Vec<Box<dyn Invariant>> {
         Box::new(metadata::SameMetadata::default()),
         Box::new(false_alarm::NoFalseAlarm),
     ]
+}
+
+/// Replaces `newest` if a node has received newer metadata. A leader acts on an ISR change before its broker has
+/// finished applying that metadata.
+fn keep_newest_metadata(newest: &mut Arc<MetadataImage>, nodes: &[NodeView]) {
+    for image in nodes.iter().map(|view| view.node.controller().image()) {
+        if image.applied_index > newest.applied_index {
+            *newest = image;
+        }
+    }
 }
 
 /// Reads every node's logs directly, bypassing the network. Skips replicas made unreadable by injected corruption.

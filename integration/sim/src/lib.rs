@@ -9,6 +9,7 @@
 //! - [`machine`]: a node with its disk and clocks. `disk_faults`: injected disk faults. [`net`], [`clock`]: the
 //!   simulated network and clock. `store`: a faulty object store. `damage`: damaged files.
 //! - `delays`: how long reads and blocking jobs take. [`overlaps`]: counts the reads whose log changed meanwhile.
+//! - [`cases`]: counts the commits and recoveries of majority runs.
 //! - [`operator`]: runs in which an operator wipes, swaps or restores disks and files, and scripted runs.
 //! - [`lasting`]: the topologies, faults and checks of runs in which a fault lasts.
 //! - [`incidents`]: the lasting and operator runs in which a cluster of any shape loses, regains and adds nodes.
@@ -16,6 +17,7 @@
 //! - [`invariants`]: one invariant per file. [`defect`]: planted defects that the invariants must detect.
 //!   [`hunt`]: the violation that each must cause.
 
+pub mod cases;
 mod clients;
 pub mod clock;
 pub mod crash_budget;

@@ -187,6 +187,8 @@ impl Machine {
     pub(super) fn copy(&self, seed: u64) -> Arc<Self> {
         let state = self.state.lock();
         let settings = state.operator.settings.clone();
+        let disk = state.disk.crash_image();
+        disk.set_bandwidth(None);
         Arc::new(Self {
             host: copy_host(&self.host),
             settings: self.settings.clone(),
@@ -198,7 +200,7 @@ impl Machine {
                 operator: OperatorState { settings, may_refuse: true, ..OperatorState::default() },
                 store: state.store.as_ref().map(FaultyStore::mount),
                 has_damage: state.has_damage,
-                ..State::new(state.disk.crash_image(), StdRng::seed_from_u64(seed))
+                ..State::new(disk, StdRng::seed_from_u64(seed))
             }),
             ..*self
         })
@@ -439,7 +441,7 @@ pub(super) fn settings(id: i32, spec: &ClusterSpec) -> Vec<(&'static str, String
         ("connections.max.idle.ms", text("10000")),
         ("replica.lag.time.max.ms", text("1500")),
         ("replica.fetch.wait.max.ms", text("200")),
-        // Node 2 fills its responses and so fetches ahead.
+        // Node 2 fills its responses.
         ("replica.fetch.max.bytes", text(if id == 2 { "2048" } else { "1048576" })),
         ("num.replica.fetchers", text(if id == 3 { "2" } else { "1" })),
         (

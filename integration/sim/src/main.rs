@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use clap::{Args, Parser, Subcommand};
+use goatq_sim::cases::Cases;
 use goatq_sim::defect::Defect;
 use goatq_sim::hunt::expected_violation;
 use goatq_sim::incidents::{Opening, run_incidents};
@@ -16,8 +17,8 @@ use goatq_sim::lasting::log_lines;
 use goatq_sim::operator::{run_files, run_script};
 use goatq_sim::overlaps::Overlaps;
 use goatq_sim::simulation::{
-    Options, Report, run, run_backup, run_busy, run_combined, run_damage, run_damage_table, run_lasting, run_mirror,
-    run_queue, run_scarce, run_tiered,
+    Options, Report, run, run_backup, run_busy, run_combined, run_damage, run_damage_table, run_lasting, run_majority,
+    run_mirror, run_queue, run_scarce, run_tiered,
 };
 use parking_lot::Mutex;
 use rand::SeedableRng;
@@ -60,6 +61,9 @@ struct Cli {
     /// Draw any combination of tiering, backups, a mirror, undelete, queues and operator mistakes.
     #[arg(long, global = true)]
     combined: bool,
+    /// Add fsync-majority, a slow disk and power failures of all nodes to plain and combined runs.
+    #[arg(long, global = true)]
+    majority: bool,
     /// Give the nodes tiny memory budgets, and add clients that use them up.
     #[arg(long, global = true)]
     scarce: bool,
@@ -91,6 +95,7 @@ enum Mode {
     Backup,
     Lasting,
     Combined,
+    Majority,
     Scarce,
     Busy,
     Damage,
@@ -111,6 +116,7 @@ impl Mode {
             Some(planted) if planted.skips_missing_head() => Self::Damage,
             Some(planted) if planted.cuts_overlapping_segments() => Self::Files,
             _ if matches!(defect.name(), "isr-without-epoch" | "ack-before-sync") => Self::Scripted,
+            _ if defect.needs_majority() => Self::Scripted,
             _ if defect.needs_racing_reads() => Self::Combined,
             _ if defect.needs_overload() => Self::Busy,
             _ if defect.needs_tiering() => Self::Tiered,
@@ -129,6 +135,7 @@ impl Mode {
             Self::Backup => Some("--backup"),
             Self::Lasting => Some("--lasting"),
             Self::Combined => Some("--combined"),
+            Self::Majority => Some("--majority"),
             Self::Scarce => Some("--scarce"),
             Self::Busy => Some("--busy"),
             Self::Damage => Some("--damage"),
@@ -202,6 +209,7 @@ fn main() -> anyhow::Result<ExitCode> {
         backup,
         lasting,
         combined,
+        majority,
         scarce,
         busy,
         damage,
@@ -217,6 +225,7 @@ fn main() -> anyhow::Result<ExitCode> {
         (backup, Mode::Backup),
         (lasting, Mode::Lasting),
         (combined, Mode::Combined),
+        (majority, Mode::Majority),
         (scarce, Mode::Scarce),
         (busy, Mode::Busy),
         (damage, Mode::Damage),
@@ -226,10 +235,10 @@ fn main() -> anyhow::Result<ExitCode> {
     ];
     anyhow::ensure!(modes.iter().filter(|(is_set, _)| *is_set).count() <= 1, "give at most one kind of simulation");
     let mode = modes.into_iter().find_map(|(is_set, mode)| is_set.then_some(mode)).unwrap_or(Mode::Faults);
-    let overlaps = Mutex::default();
-    let run_once = |seed| run_once(seed, mode, &overlaps);
+    let totals = Mutex::default();
+    let run_once = |seed| run_once(seed, mode, &totals);
     let run_twice = |seed| run_twice(seed, mode);
-    let sums_overlaps = combined && matches!(command, Task::Run(_) | Task::Soak { .. });
+    let has_totals = matches!(command, Task::Run(_) | Task::Soak { .. });
     let passed = match command {
         Task::Replay { seed, loud, defect } => return Ok(replay(seed, mode, Options { loud, defect })),
         Task::Hunt { defect, within, first } => hunt(defect, first, within)?,
@@ -237,8 +246,10 @@ fn main() -> anyhow::Result<ExitCode> {
         Task::Soak { first, jobs } => run_seeds(first, u64::MAX - first, jobs, OnFailure::Stop, run_once)?,
         Task::Meta(SeedArgs { seeds, first, jobs }) => run_seeds(first, seeds, jobs, OnFailure::Continue, run_twice)?,
     };
-    if sums_overlaps {
-        println!("In all runs, {}", overlaps.lock());
+    if has_totals && combined {
+        println!("In all runs, {}", totals.lock().overlaps);
+    } else if has_totals && majority {
+        println!("In all runs, {}", totals.lock().cases);
     }
     Ok(if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
@@ -250,7 +261,7 @@ fn replay(seed: u64, mode: Mode, options: Options) -> ExitCode {
     tracing_subscriber::registry()
         .with(printed.with_filter(EnvFilter::from_default_env()))
         .with(matches!(mode, Mode::Lasting | Mode::Scripted).then(log_lines::layer))
-        .with(matches!(mode, Mode::Combined).then(coordinator_loads::layer))
+        .with(matches!(mode, Mode::Combined | Mode::Majority).then(coordinator_loads::layer))
         .init();
     let mut scenario = None;
     let mut described = |(report, line): (Report, String)| {
@@ -268,6 +279,7 @@ fn replay(seed: u64, mode: Mode, options: Options) -> ExitCode {
         Mode::Lasting if seed % 2 == 1 => described(run_incidents(seed, Opening::Fault, options)),
         Mode::Lasting => described(run_lasting(seed, options)),
         Mode::Combined => described(run_combined(seed, options)),
+        Mode::Majority => described(run_majority(seed, options)),
         Mode::Scarce => described(run_scarce(seed, options)),
         Mode::Busy => described(run_busy(seed, options)),
         Mode::Damage => run_damage(seed, options),
@@ -275,11 +287,13 @@ fn replay(seed: u64, mode: Mode, options: Options) -> ExitCode {
         Mode::Files => described(run_files(seed, options)),
         Mode::Scripted => described(run_script(seed, options)),
     };
-    let Report { trace, elapsed: lasted, faults, acked, overlaps, route_changes, violations, lines, .. } = report;
+    let Report { trace, elapsed: lasted, faults, acked, overlaps, route_changes, cases, violations, lines, .. } =
+        report;
     let verdict = if violations.is_empty() { "good" } else { "BAD" };
     println!("seed {seed}: {verdict}, trace {trace:016x}, {lasted:?}, {faults} faults, {acked} records acknowledged");
     overlaps.iter().for_each(|overlaps| println!("  {overlaps}"));
     route_changes.iter().for_each(|count| println!("  route changes: {count}"));
+    cases.iter().for_each(|cases| println!("  {cases}"));
     if violations.is_empty() {
         return ExitCode::SUCCESS;
     }
@@ -292,11 +306,22 @@ fn replay(seed: u64, mode: Mode, options: Options) -> ExitCode {
     ExitCode::FAILURE
 }
 
-/// Runs one simulation in a child process, and adds its counts to `overlaps`.
-fn run_once(seed: u64, mode: Mode, overlaps: &Mutex<Overlaps>) -> anyhow::Result<bool> {
+/// The counts of all runs so far.
+#[derive(Default)]
+struct Totals {
+    overlaps: Overlaps,
+    cases: Cases,
+}
+
+/// Runs one simulation in a child process, and adds its counts to `totals`.
+fn run_once(seed: u64, mode: Mode, totals: &Mutex<Totals>) -> anyhow::Result<bool> {
     let output = child(seed, mode, None)?;
     let text = String::from_utf8_lossy(&output.stdout);
-    text.lines().for_each(|line| overlaps.lock().add_line(line));
+    for line in text.lines() {
+        let mut totals = totals.lock();
+        totals.overlaps.add_line(line);
+        totals.cases.add_line(line);
+    }
     if output.status.success() {
         print!("{text}");
         return Ok(true);

@@ -64,6 +64,8 @@ struct Run {
     rng: StdRng,
     /// `None` while the history may legitimately change.
     same_metadata: Option<SameMetadata>,
+    /// Checked after every step.
+    invariants: Vec<Box<dyn Invariant>>,
     mistakes: usize,
     options: Options,
 }
@@ -73,25 +75,29 @@ impl Run {
         let mut rng = StdRng::seed_from_u64(seed);
         // `Lost` gives the metadata log a directory of its own.
         let disks = if rng.random_bool(0.5) { DiskMode::Failing } else { DiskMode::Reliable };
-        let mut run = Self::assemble(rng, options, NODES, disks);
+        let mut run = Self::assemble(rng, options, NODES, NODES, disks);
         load::start(&mut run.sim, &run.shared);
         run
     }
 
     /// Creates a cluster without clients.
     fn idle(seed: u64, options: Options, nodes: i32, disks: DiskMode, settings: &[(&'static str, &str)]) -> Self {
-        let run = Self::assemble(StdRng::seed_from_u64(seed), options, nodes, disks);
-        for machine in &run.machines {
-            machine.state.lock().operator.settings =
-                settings.iter().map(|&(name, value)| (name, value.to_owned())).collect();
-        }
+        let run = Self::assemble(StdRng::seed_from_u64(seed), options, nodes, nodes, disks);
+        run.configure(settings);
         run
     }
 
-    fn assemble(mut rng: StdRng, options: Options, nodes: i32, disks: DiskMode) -> Self {
+    fn configure(&self, settings: &[(&'static str, &str)]) {
+        for machine in &self.machines {
+            machine.state.lock().operator.settings =
+                settings.iter().map(|&(name, value)| (name, value.to_owned())).collect();
+        }
+    }
+
+    fn assemble(mut rng: StdRng, options: Options, nodes: i32, voters: i32, disks: DiskMode) -> Self {
         let defect = options.defect;
         let shape = ClusterSpec {
-            machines: nodes,
+            machines: voters,
             replication: nodes as i16,
             min_insync: nodes.min(2) as i16,
             page_cache: false,
@@ -107,7 +113,16 @@ impl Run {
         }
         let shared = load::shared(&shape, rng.random());
         shared.history.borrow_mut().trace.loud = options.loud;
-        Self { sim, machines, shared, rng, same_metadata: Some(SameMetadata::default()), mistakes: 0, options }
+        Self {
+            sim,
+            machines,
+            shared,
+            rng,
+            same_metadata: Some(SameMetadata::default()),
+            invariants: Vec::new(),
+            mistakes: 0,
+            options,
+        }
     }
 
     fn rounds(&mut self) -> Result<(), String> {
@@ -363,7 +378,8 @@ impl Run {
     }
 
     fn step(&mut self) -> Result<(), String> {
-        self.sim.step().map(drop).map_err(|error| format!("a node or client failed: {error:#}"))
+        self.sim.step().map_err(|error| format!("a node or client failed: {error:#}"))?;
+        self.invariants.iter_mut().try_for_each(|invariant| invariant.check(&running_nodes(&self.machines)))
     }
 
     fn note(&self, what: &str) {

@@ -14,6 +14,7 @@ mod damage;
 mod disks;
 mod fail_back;
 mod lasting;
+mod majority;
 mod mirror;
 mod network;
 mod queue;
@@ -28,6 +29,7 @@ pub use combined::run_combined;
 pub use damage::run_damage;
 pub use damage::table::run_damage_table;
 pub use lasting::run_lasting;
+pub use majority::run_majority;
 pub use mirror::run_mirror;
 pub use queue::run_queue;
 pub use scarce::run_scarce;
@@ -45,6 +47,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use turmoil::{Builder, Sim};
 
+use super::cases::Cases;
 use super::clients::neighbors::Neighbors;
 use super::crash_budget::CrashBudget;
 use super::defect::Defect;
@@ -94,6 +97,8 @@ pub struct Report {
     pub overlaps: Option<Overlaps>,
     /// In a combined run, how often a log began or ceased to skip the journal.
     pub route_changes: Option<u64>,
+    /// In a majority run, how often it reached its cases.
+    pub cases: Option<Cases>,
     /// Invariant violations.
     pub violations: Vec<String>,
     /// The last trace lines.
@@ -113,7 +118,7 @@ pub struct Options {
 pub fn run(seed: u64, options: Options) -> Report {
     let mut simulation = Simulation::new(seed, options);
     let outcome = simulation.run_faults_at_any_age(seed).and_then(|()| simulation.verify());
-    Report::new(seed, &simulation.shared, simulation.sim.elapsed(), simulation.injections, outcome)
+    simulation.report(seed, outcome)
 }
 
 impl Report {
@@ -136,6 +141,7 @@ impl Report {
             acked: history.acked_count(),
             overlaps: None,
             route_changes: None,
+            cases: None,
             violations: history.violations.clone(),
             lines: history.trace.lines().map(str::to_owned).collect(),
         }
@@ -176,6 +182,8 @@ struct Simulation {
     damage: Option<damage::Schedule>,
     /// In a busy run, the network and the load on the disks and links.
     bandwidths: Option<busy::Bandwidths>,
+    /// In a majority run, the slow disk and the counts.
+    majority: Option<majority::Majority>,
     reads: ReadWatch,
     routes: RouteWatch,
     is_queue: bool,
@@ -275,6 +283,7 @@ impl Simulation {
             neighbors: None,
             damage: None,
             bandwidths: None,
+            majority: None,
             reads: ReadWatch::default(),
             routes: RouteWatch::default(),
             is_queue: false,
@@ -284,6 +293,11 @@ impl Simulation {
             last_check: Duration::ZERO,
             last_trace: Duration::ZERO,
         }
+    }
+
+    fn report(&self, seed: u64, outcome: Result<(), String>) -> Report {
+        let cases = self.majority.as_ref().map(|majority| majority.watch.cases);
+        Report { cases, ..Report::new(seed, &self.shared, self.sim.elapsed(), self.injections, outcome) }
     }
 
     /// Runs the phases before the final checks. The error describes a violation.
@@ -303,6 +317,7 @@ impl Simulation {
             let injection = self.nemesis.choose(self.roles());
             self.inject(injection);
             self.inject_damage();
+            self.inject_majority_faults()?;
         }
         // The last fault ends at once, but may have dropped packets that are never sent again.
         self.check_silence(&self.nodes(), self.sim.elapsed())?;
@@ -359,11 +374,12 @@ impl Simulation {
             self.drive_isr_race(&nodes, now);
             self.step_destination(now)?;
             self.step_mistakes(now);
+            self.step_majority(&nodes, now);
             self.check_invariants(&nodes)?;
             self.check_silence(&nodes, now)?;
             let has_damage = self.machines.iter().any(|machine| machine.state.lock().has_damage);
             invariants::coordinator_loads::check(!self.disks.has_lost() && !has_damage)?;
-            if !self.disks.is_any_slow() && self.store.is_none() && self.bandwidths.is_none() {
+            if !self.has_slow_disk() && self.store.is_none() && self.bandwidths.is_none() {
                 poll_to_completion(self.coordinators.check(&nodes, false)).unwrap_or(Ok(()))?;
             }
             let violation = self.shared.history.borrow().violations.first().cloned();
@@ -499,6 +515,7 @@ impl Simulation {
             self.repair_network(&fault);
         }
         self.clear_disk_fault();
+        self.end_slow_disk();
         self.injections += self.store.as_ref().map_or(0, FaultyStore::heal);
         for down in &mut self.down {
             down.1 = Duration::ZERO;

@@ -1,5 +1,7 @@
 //! Scripted runs for cases that random faults reach too rarely. Each fails unless it reaches its case.
 
+mod majority;
+
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -46,8 +48,8 @@ type Nodes = [i32; 3];
 type Script = (&'static str, &'static [(&'static str, &'static str)], fn(&mut Run, Nodes) -> Result<(), String>);
 
 /// This many consecutive seeds run every script.
-pub const SCRIPT_COUNT: usize = 12;
-const SCRIPTS: [Script; SCRIPT_COUNT] = [
+pub const SCRIPT_COUNT: usize = SCRIPTS.len() + majority::SCRIPTS.len();
+const SCRIPTS: [Script; 12] = [
     ("a restore that starts inside a batch", &[], restore_inside_a_batch),
     ("a late ISR expansion", LONG_SESSIONS, late_isr_expansion),
     ("deletions during a backup", &[], deletions_during_a_backup),
@@ -64,7 +66,10 @@ const SCRIPTS: [Script; SCRIPT_COUNT] = [
 
 /// Runs the script that a seed selects, and also returns its name.
 pub fn run_script(seed: u64, options: Options) -> (Report, String) {
-    let (name, settings, script) = SCRIPTS[(seed % SCRIPT_COUNT as u64) as usize];
+    let index = (seed % SCRIPT_COUNT as u64) as usize;
+    let Some(&(name, settings, script)) = SCRIPTS.get(index) else {
+        return majority::run(majority::SCRIPTS[index - SCRIPTS.len()], seed, options);
+    };
     let mut run = Run::idle(seed, options, NODES, DiskMode::Failing, settings);
     if settings.contains(&TIERING) {
         let store = FaultyStore::new(seed, 0.0);

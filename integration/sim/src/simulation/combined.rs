@@ -39,7 +39,7 @@ use goatq_traffic::checks::{self, Replicas};
 use goatq_traffic::history::PartitionKey;
 use goatq_traffic::{self as traffic, ClientFuture, LOAD, Shared, TXN_TOPIC, TrafficConfig};
 
-const JOBS: &str = "jobs";
+pub(super) const JOBS: &str = "jobs";
 /// The cluster that holds the mirror. Mirror runs test one with several nodes.
 const STANDBY: [i32; 1] = [11];
 
@@ -85,6 +85,11 @@ impl Feature {
 
 /// Runs the combined simulation for a seed, and also returns a line that lists its features.
 pub fn run_combined(seed: u64, options: Options) -> (Report, String) {
+    run_combined_with(seed, options, |_| ())
+}
+
+/// Like [`run_combined`]. `prepare` may add to the simulation before it starts.
+pub(super) fn run_combined_with(seed: u64, options: Options, prepare: fn(&mut Simulation)) -> (Report, String) {
     let mut rng = StdRng::seed_from_u64(seed);
     let features = Feature::SHARES.into_iter().filter_map(|(feature, share)| rng.random_bool(share).then_some(feature));
     let mut features: Vec<_> = features.collect();
@@ -98,10 +103,11 @@ pub fn run_combined(seed: u64, options: Options) -> (Report, String) {
     let line = format!("{features:?}");
     let mut run = CombinedRun::new(rng, features, options);
     run.simulation.note(&line);
+    prepare(&mut run.simulation);
     run.start_clients(options);
     let outcome = run.simulation.run_faults().and_then(|()| run.verify());
-    let Simulation { shared, sim, injections, reads, routes, .. } = &run.simulation;
-    let report = Report::new(seed, shared, sim.elapsed(), *injections, outcome);
+    let Simulation { reads, routes, .. } = &run.simulation;
+    let report = run.simulation.report(seed, outcome);
     (Report { overlaps: Some(reads.overlaps.clone()), route_changes: Some(routes.changes), ..report }, line)
 }
 

@@ -180,6 +180,19 @@ impl Simulation {
         if !machine.has_failed_disk() || (machine.is_poisoned() && self.rng.random_bool(0.3)) {
             return;
         }
+        self.replace_disk(machine);
+    }
+
+    /// Takes the data disk of a node that is down, if no other copy is at risk. Returns whether it did.
+    pub(super) fn lose_disk(&mut self, id: i32) -> bool {
+        let is_allowed = self.disks.kind == DiskMode::Failing && self.disks.is_sound();
+        if is_allowed {
+            self.replace_disk(&self.machine(id));
+        }
+        is_allowed
+    }
+
+    fn replace_disk(&mut self, machine: &Machine) {
         self.note(&format!("{} gets an empty disk", machine.host));
         machine.replace_disk();
         self.disks.lost = Some(machine.id);

@@ -1,5 +1,6 @@
 //! The simulations that take minutes together. `scripts/test` runs them only with `--long`.
 
+use goatq_sim::cases::Cases;
 use goatq_sim::overlaps::{CHANGES, Overlaps};
 
 use super::simulator;
@@ -51,6 +52,19 @@ fn combined_features_lose_and_revive_nothing_while_reads_overlap_each_change() {
 }
 
 #[test]
+fn majority_commits_survive_power_failures_of_all_nodes() {
+    let mut cases = Cases::default();
+    for first in (1..40).step_by(4) {
+        let output = simulator(&["run", "--majority", "--first", &first.to_string(), "--seeds", "4"]);
+        cases.add_line(output.lines().last().unwrap());
+        if cases.are_all_reached() {
+            return;
+        }
+    }
+    panic!("some case never occurred; {cases}");
+}
+
+#[test]
 fn a_half_broken_node_does_not_stop_the_others() {
     simulator(&["run", "--lasting", "--seeds", "4"]);
     simulator(&["run", "--lasting", "--first", "17", "--seeds", "4"]);
@@ -93,5 +107,6 @@ fn copied_and_stale_files_cost_no_last_copy() {
 fn simulation_is_deterministic() {
     simulator(&["meta", "--first", "100", "--seeds", "2"]);
     simulator(&["meta", "--combined", "--first", "10", "--seeds", "1"]);
+    simulator(&["meta", "--majority", "--first", "100", "--seeds", "1"]);
     simulator(&["meta", "--lasting", "--first", "100", "--seeds", "2"]);
 }

@@ -24,7 +24,10 @@ fn first_seed(defect: &str) -> &'static str {
         "foreign-clean-up" | "forget-queue-locks" => "6",
         "delete-unknown-logs" => "18",
         "unreachable-controller" => "20",
-        "stale-controller" => "13",
+        "one-sync-commits" => "12",
+        "stale-controller" | "lead-without-comparison" => "13",
+        "restart-clears-crash-mark" => "14",
+        "unfenced-comparison" => "15",
         "ack-before-sync" => "8",
         _ => "1",
     }
