@@ -90,8 +90,8 @@ impl Layout {
             ("balancer.interval.ms", 2_000),
             ("balancer.repair.delay.ms", REPAIR_DELAY_SECONDS * 1_000),
             ("leader.imbalance.check.interval.seconds", 3),
-            // A move takes several fetches, so that a throttle can hold it up.
-            ("replica.fetch.max.bytes", FILL_BATCH_BYTES as u64),
+            // A move takes several fetches, so that a throttle can hold it up. Each has room for one batch.
+            ("replica.fetch.max.bytes", FILL_BATCH_BYTES as u64 * 3 / 2),
         ];
         file.extend(numbers.map(|(name, value)| (name, value.to_string())));
         file
