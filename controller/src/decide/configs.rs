@@ -11,7 +11,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{Command, Context, Decision, InvalidConfig, MAX_CONFIGS_PER_REQUEST, MIN_INSYNC_REPLICAS};
 use crate::{
-    image::{ConfigKind, ConfigResource, TopicImage, is_paired_credential},
+    durability::Durability,
+    image::{ConfigKind, ConfigResource, MetadataImage, PartitionImage, TopicImage, is_paired_credential},
     record::{ConfigRecord, MetadataRecord, PartitionChangeRecord},
 };
 
@@ -239,16 +240,22 @@ fn clear_stale_elrs(cx: &Context<'_>, changes: &[MetadataRecord]) -> Vec<Metadat
     let names: BTreeSet<ByteString> = changes.iter().filter_map(changed).collect();
     let cluster_wide = names.iter().any(|name| name.is_empty());
     match cluster_wide {
-        true => clear_elrs(cx.image.topics.all()),
-        false => clear_elrs(names.iter().filter_map(|name| cx.image.topics.any_by_name(name))),
+        true => clear_elrs(cx.image, cx.image.topics.all()),
+        false => clear_elrs(cx.image, names.iter().filter_map(|name| cx.image.topics.any_by_name(name))),
     }
 }
 
-/// A partition without a leader commits nothing, so its ELR holds under any minimum.
-pub(super) fn clear_elrs<'a>(topics: impl Iterator<Item = &'a Arc<TopicImage>>) -> Vec<MetadataRecord> {
+/// A partition commits nothing without a leader, or without the majority that its durability needs. Its ELR then holds
+/// under any minimum.
+pub(super) fn clear_elrs<'a>(
+    image: &MetadataImage,
+    topics: impl Iterator<Item = &'a Arc<TopicImage>>,
+) -> Vec<MetadataRecord> {
     let mut records = Vec::new();
     for topic in topics {
-        for (index, _) in (0..).zip(&topic.partitions).filter(|(_, it)| it.has_leader() && !it.elr.is_empty()) {
+        let durability = Durability::of(image, &topic.name).unwrap_or_default();
+        let may_commit = |it: &PartitionImage| it.has_leader() && it.isr.len() >= durability.needed_in_sync(it, 0);
+        for (index, _) in (0..).zip(&topic.partitions).filter(|(_, it)| may_commit(it) && !it.elr.is_empty()) {
             let record = PartitionChangeRecord {
                 topic_id: topic.id,
                 partition_id: index,

@@ -146,7 +146,7 @@ impl ReportSettings {
             records.push(CLUSTER_SETTINGS.set(&setting.key.to_owned(), Some(&value.to_owned())));
             if setting.key == MIN_ISR.key && setting.dynamic(image).is_none() {
                 let inherits = |name: &str| image.configs.value(&ConfigResource::topic(name), setting.key).is_none();
-                records.extend(clear_elrs(image.topics.all().filter(|topic| inherits(&topic.name))));
+                records.extend(clear_elrs(image, image.topics.all().filter(|topic| inherits(&topic.name))));
             }
         }
         records.extend(syncs::on_config_changes(image, &TopicDefaults::default(), &records));

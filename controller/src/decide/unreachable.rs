@@ -24,10 +24,11 @@ impl ReplaceLeader {
         image.brokers.may_lead(id) && !self.unfit.contains(&id)
     }
 
+    /// A marked replica is no successor: its comparison may never complete, and the partition would have no leader.
     fn can_move(&self, image: &MetadataImage, partition: &PartitionImage, marks: &Marks) -> bool {
         let mut eligible = partition.isr.iter().chain(&partition.elr);
         let is_fit = |id| self.is_fit(image, id) && !partition.is_lost(id);
-        partition.leader == self.id && eligible.any(|id| is_fit(*id) && marks.has_quorum(partition, *id, is_fit))
+        partition.leader == self.id && eligible.any(|id| is_fit(*id) && !marks.is_crashed(*id))
     }
 }
 

@@ -113,6 +113,16 @@ fn an_eligible_replica_without_a_mark_leads_first() {
 }
 
 #[test]
+fn the_elr_holds_until_the_effective_minimum_falls() {
+    let mut cluster = Cluster::new(&format!("{MAJORITY} min.insync.replicas=2"));
+    assert_eq!(cluster.propose(1, &[1]), None);
+    cluster.run("alter", &format!("topic:t {MAJORITY} min.insync.replicas=1"));
+    assert_eq!(cluster.partition().elr, [2, 3]);
+    cluster.run("alter", "topic:t durability=fsync min.insync.replicas=1");
+    assert!(cluster.partition().elr.is_empty());
+}
+
+#[test]
 fn lossy_replicas_do_not_count_and_leave_an_unclean_election() {
     let mut cluster = Cluster::new(MAJORITY);
     cluster.crash_all();

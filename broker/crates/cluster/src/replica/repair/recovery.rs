@@ -242,6 +242,7 @@ fn witness(
     Witness {
         log: peer_end(*node, copy, offset),
         start: first_needed_offset(copy, remote_end),
+        is_refuted: copy.is_unconfirmed && partition.local_start_offset() < offset,
         partition_epoch: if partition.compares_without_fence() {
             assigned.partition_epoch
         } else {

@@ -7,7 +7,7 @@
 use goatq_controller::durability::Marks;
 use goatq_controller::image::PartitionImage;
 
-use super::{OwnEnd, PeerEnd, credible};
+use super::{OwnEnd, PeerEnd};
 
 /// Another replica's response to a comparison.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -15,6 +15,8 @@ pub struct Witness {
     pub log: PeerEnd,
     /// The records below this offset are committed, and are deleted or in the object store.
     pub start: i64,
+    /// Whether the local log has other records in the place of its last batch, which has diverged or is damaged.
+    pub is_refuted: bool,
     /// The partition epoch that it had applied before it read its log, or -1.
     pub partition_epoch: i32,
 }
@@ -33,10 +35,7 @@ pub enum RecoveryStep {
 
 /// Returns the next step of `node`, in a partition that has no leader.
 pub fn next_step(node: i32, assigned: &PartitionImage, marks: &Marks, own: OwnEnd, others: &[Witness]) -> RecoveryStep {
-    let logs: Vec<PeerEnd> = others.iter().map(|other| other.log).collect();
-    let credible = credible(&logs);
-    let is_usable = |other: &&Witness| credible.contains(&&other.log) && other.log.last_epoch <= assigned.leader_epoch;
-    let usable = || others.iter().filter(is_usable);
+    let usable = || others.iter().filter(|other| other.log.last_epoch <= assigned.leader_epoch);
     // The fence: in an earlier epoch, a replica could still help the former leader to commit further records.
     let fenced = || usable().filter(|other| other.partition_epoch == assigned.partition_epoch);
     let is_present = |id: i32| id == node || fenced().any(|other| other.log.node == id);
@@ -51,8 +50,9 @@ pub fn next_step(node: i32, assigned: &PartitionImage, marks: &Marks, own: OwnEn
     }
     // A record without a known epoch has been deleted, so it was committed.
     let continues = |log: &PeerEnd| log.previous_epoch < 0 || own.last_epoch.is_none_or(|it| it == log.previous_epoch);
-    let candidates = longer().map(|other| other.log).filter(continues);
-    match candidates.max_by_key(|log| (log.last_epoch, log.end, log.has_records)) {
+    let candidates = longer().filter(|other| !other.is_refuted).map(|other| other.log).filter(continues);
+    // Logs that end in one epoch continue each other. One without a gap goes first, and refutes a damaged base offset.
+    match candidates.max_by_key(|log| (log.last_epoch, log.has_records, !log.has_gap, log.end)) {
         Some(best) if best.has_records => RecoveryStep::CopyFrom(best.node),
         Some(best) => RecoveryStep::Await(vec![best.node]),
         None => RecoveryStep::Lead,
@@ -91,15 +91,14 @@ mod tests {
 
     fn witness(node: i32, last_epoch: i32, end: i64) -> Witness {
         let log = PeerEnd { node, end, last_epoch, previous_epoch: 2, has_records: end > 10, has_gap: false };
-        Witness { log, start: 0, partition_epoch: 9 }
+        Witness { log, start: 0, is_refuted: false, partition_epoch: 9 }
     }
 
     #[test]
-    fn nothing_is_copied_without_a_fenced_and_credible_witness() {
+    fn nothing_is_copied_without_a_fenced_witness() {
         let longer = witness(2, 2, 12);
         assert_eq!(step(&[]), Await(vec![2, 3]));
         assert_eq!(step(&[Witness { partition_epoch: 8, ..longer }]), Await(vec![2, 3]));
-        assert_eq!(step(&[Witness { log: PeerEnd { has_gap: true, ..longer.log }, ..longer }]), Await(vec![2, 3]));
         assert_eq!(step(&[witness(2, 6, 12)]), Await(vec![2, 3]));
         assert_eq!(step(&[longer]), CopyFrom(2));
     }
@@ -111,6 +110,16 @@ mod tests {
         assert_eq!(step(&[longer, witness(3, 2, 11)]), CopyFrom(2));
         assert_eq!(step(&[Witness { log: PeerEnd { previous_epoch: 1, ..longer.log }, ..longer }]), Lead);
         assert_eq!(step(&[witness(2, 2, 10)]), Lead);
+    }
+
+    /// A mirror of a compacted topic has real gaps.
+    #[test]
+    fn a_log_with_a_gap_counts_and_is_copied_last() {
+        let longer = witness(2, 2, 20);
+        let with_gap = Witness { log: PeerEnd { has_gap: true, ..longer.log }, ..longer };
+        assert_eq!(step(&[with_gap]), CopyFrom(2));
+        assert_eq!(step(&[with_gap, witness(3, 2, 11)]), CopyFrom(3));
+        assert_eq!(step(&[Witness { is_refuted: true, ..with_gap }]), Lead);
     }
 
     #[test]

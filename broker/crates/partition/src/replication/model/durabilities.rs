@@ -107,6 +107,18 @@ fn walk_all(majority: Majority, crashes: u8, seeds: u64) {
     }
 }
 
+/// The histories reach the states in which the rules matter.
+#[test]
+fn histories_detect_weakenings_too() {
+    let budget = Budget { appends: 8, crashes: 10, fences: 4, ..NOTHING };
+    for fault in [Fault::OneSyncCommits, Fault::NoComparison] {
+        let scope = Scope { fault: Some(fault), ..scope(THREE, budget) };
+        let fails = |seed: &u64| walk_in_phases(Simulation::new(scope), *seed, 180, |_| Ok(())).is_err();
+        let seed = (0..5_000).find(fails).unwrap_or_else(|| panic!("{fault:?} was not detected"));
+        println!("seed {seed} detects {fault:?}");
+    }
+}
+
 #[test]
 fn histories_of_each_replication_factor() {
     for factor in 2..=5 {

@@ -167,7 +167,7 @@ impl Simulation {
         let other = &self.nodes[peer];
         let fenced = if self.scope.fault == Some(Fault::NoFence) { own } else { other };
         let partition_epoch = fenced.recovery.applied.as_ref().map_or(-1, |applied| applied.partition_epoch);
-        let witness = Witness { log: peer_end(other, own.log.end()), start: 0, partition_epoch };
+        let witness = Witness { log: peer_end(other, own.log.end()), start: 0, is_refuted: false, partition_epoch };
         let next = other.log.records.get(own.log.records.len()).copied();
         self.nodes[at].recovery.witnesses.insert(witness.log.node, (witness, next));
     }
