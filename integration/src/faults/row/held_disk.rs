@@ -22,7 +22,7 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(60);
 /// On a busy machine, the writes may take so long that the node with the frozen disk leaves the ISR.
 const MAX_ATTEMPTS: usize = 4;
 /// What a replica logs when it has recovered records before an election.
-const COPIED: &str = "has_copied=true";
+const COPIED: &str = r#""has_copied":true"#;
 
 /// Holds back each disk in turn. In every second round, another node stays down until writes have resumed.
 #[derive(Debug, Default)]
