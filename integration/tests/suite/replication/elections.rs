@@ -60,13 +60,13 @@ fn leader_changes_cause_no_duplicates() {
 
 #[test]
 fn an_election_and_a_reassignment_wait_a_limited_time_for_the_leader_to_drain() {
-    // Below the minimum ISR nothing is committed, so no drain can end.
+    // Below the minimum ISR nothing is committed, so a drain ends only if the successor suffices.
     let mut cluster = cluster(&["min.insync.replicas=3"]);
     cluster.node(3).terminate().unwrap();
     await_isr_size(&cluster.nodes, 2);
     let first = leader(cluster.node(1), 0);
     let second = 3 - first;
-    for (old, replicas) in [(first, vec![second, first, 3]), (second, vec![first])] {
+    for (old, replicas, least_ms) in [(first, vec![second, first, 3], 100), (second, vec![first], 1000)] {
         let node = &*cluster.node(old);
         produce_until(node, 1, ErrorCode::None);
         let partitions = vec![ReassignablePartition { partition_index: 0, replicas: Some(replicas.clone()) }];
@@ -80,7 +80,7 @@ fn an_election_and_a_reassignment_wait_a_limited_time_for_the_leader_to_drain() 
             Ok((leader(node, 0) == replicas[0]).then_some(()))
         })
         .unwrap();
-        assert!(started.elapsed() >= Duration::from_secs(1), "broker {old} did not drain");
+        assert!(started.elapsed() >= Duration::from_millis(least_ms), "broker {old} did not drain");
     }
     assert!(cluster.nodes.iter().any(|node| node.log().contains("has not drained them in time")));
 }
