@@ -28,6 +28,8 @@ struct Committed {
     on_all_disks: i64,
     /// Whether the topic has ever had `fsync-majority`.
     has_had_majority: bool,
+    /// The newest metadata in which that was looked up. A lookup in every check would slow all runs.
+    metadata_index: u64,
     /// The latest partition epoch in which a leader was seen to need every in-sync disk.
     strict_epoch: Option<i32>,
 }
@@ -36,6 +38,11 @@ impl Committed {
     fn observe(&mut self, view: &NodeView, replica: &Partition) {
         // The replica acts on some metadata between these two.
         let images = [view.node.image(), view.node.controller().image()];
+        let is_new = replica.high_watermark() > self.end || images[1].applied_index > self.metadata_index;
+        if !is_new && !self.has_had_majority {
+            return;
+        }
+        self.metadata_index = self.metadata_index.max(images[1].applied_index);
         self.has_had_majority |= images.iter().any(|image| has_majority(image, replica));
         let [applied, received] = images.map(|image| strict_epoch(&image, replica));
         let epoch = if replica.is_leader() && applied == received { applied } else { None };
