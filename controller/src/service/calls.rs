@@ -196,10 +196,10 @@ calls! {
     AlterToken, CreateToken, RemoveExpiredTokens, RecordBackup,
     ConfigureWithOwner, SetMirrorOwner, SwapSqsValue,
     ChangeMirror, CreateMirror,
-    AllocateProducerIds, AlterPartition, AssignDirectories, ChangeBroker, ConfirmSyncs, CreateAcls,
+    AllocateProducerIds, AlterPartition, AssignDirectories, ChangeBroker, CreateAcls,
     DeleteAcls, DeleteTopics, ElectLongest, ReportLosses, UnregisterBroker;
     AlterConfigs, IncrementalAlterConfigs, CompareClock, CreatePartitions, CreateTopics, DescribeUsage, ReadSnapshot,
-    AlterPartitionReassignments, BeginHandover, ElectLeaders, ExtendedReport,
+    AlterPartitionReassignments, BeginHandover, ConfirmSyncs, ElectLeaders, ExtendedReport,
     AddVoter, Announce, BrokerHeartbeat, Describe, DescribeFormat, ForgetNode, LogDiverged, ProbeLog,
     DescribeSettings, Identify, ReportSettings,
     BeaconCall, ConfirmLoss, RegisterBroker, RemoveVoter, RequestStop, Superseded, UpdateFeatures, WantHeartbeat

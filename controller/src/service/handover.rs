@@ -12,7 +12,7 @@ use tokio::{sync::RwLock, time::timeout};
 
 use super::{Controller, SubmitError, calls::LeaderRequest};
 use crate::{
-    decide::{Command, Context, Decision, elect_leaders::ElectLeaders},
+    decide::{Command, Context, Decision, elect_leaders::ElectLeaders, syncs::ConfirmSyncs},
     format::Gate,
     raft::guard::NodeClient,
     record::MetadataRecord,
@@ -48,6 +48,16 @@ impl LeaderRequest for BeginHandover {
 
 impl LeaderRequest for ElectLeaders {
     const NAME: &'static str = "ElectLeaders";
+    type Answer = <Self as Command>::Response;
+
+    fn answer(self, controller: &Controller) -> impl Future<Output = Result<Self::Answer, SubmitError>> + Send {
+        controller.submit_with_handover(self)
+    }
+}
+
+/// It may complete a reassignment that removes the leader.
+impl LeaderRequest for ConfirmSyncs {
+    const NAME: &'static str = "ConfirmSyncs";
     type Answer = <Self as Command>::Response;
 
     fn answer(self, controller: &Controller) -> impl Future<Output = Result<Self::Answer, SubmitError>> + Send {
