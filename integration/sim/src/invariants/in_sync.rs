@@ -29,7 +29,7 @@ struct Committed {
     /// Whether the topic has ever had `fsync-majority`.
     has_had_majority: bool,
     /// The newest metadata in which that was looked up. A lookup in every check would slow all runs.
-    metadata_index: u64,
+    metadata_index: i64,
     /// The latest partition epoch in which a leader was seen to need every in-sync disk.
     strict_epoch: Option<i32>,
 }
