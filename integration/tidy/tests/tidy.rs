@@ -84,6 +84,8 @@ const PURE: &[&str] = &[
     "controller/src/image",
     "controller/src/decide",
     "controller/src/placement.rs",
+    "controller/src/durability.rs",
+    "controller/src/election",
     "controller/src/election.rs",
     "controller/src/links",
     "controller/src/liveness.rs",

@@ -91,7 +91,6 @@ fn a_majority_commits_no_record_of_an_earlier_epoch_alone() {
 /// Long random histories, each of which must end in progress.
 fn walk_all(majority: Majority, crashes: u8, seeds: u64) {
     let budget = Budget { appends: 8, crashes, fences: 4, ticks: 3, retries: 2, repeats: 2 };
-    let seeds = std::env::var("GOATQ_SEEDS").map_or(seeds, |count| count.parse().expect("a number"));
     for seed in 0..seeds {
         let fetches = if seed % 3 == 0 { Fetches::Late } else { Fetches::Immediate };
         let checkpoints = seed % 2 == 0 && majority.durability != Durability::PageCache;
