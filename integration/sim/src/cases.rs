@@ -16,15 +16,17 @@ pub(crate) enum Case {
     PowerFailure,
     NodeStaysDown,
     LostDisk,
+    TornEnd,
 }
 
-const NAMES: [&str; 6] = [
+const NAMES: [&str; 7] = [
     "commits without the third sync",
     "recoveries by comparison",
     "that needed another replica's records",
     "power failures of all nodes",
     "that left a node down",
     "that cost a disk",
+    "after which a torn log waited for the third node",
 ];
 
 /// The count of each case.
@@ -39,9 +41,9 @@ impl Cases {
         self.0.iter_mut().zip(counts).for_each(|(total, count)| *total += count);
     }
 
-    /// Whether every case has occurred.
+    /// Whether every case that the runs aim at has occurred.
     pub fn are_all_reached(&self) -> bool {
-        self.0.iter().all(|count| *count > 0)
+        self.0[..Case::TornEnd as usize].iter().all(|count| *count > 0)
     }
 
     pub(crate) fn add(&mut self, case: Case, count: u64) {

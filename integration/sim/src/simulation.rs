@@ -163,6 +163,8 @@ struct Simulation {
     down: Vec<(Arc<Machine>, Duration)>,
     /// Whether the load topic uses page-cache durability.
     page_cache: bool,
+    /// Whether segments roll and are compacted within seconds.
+    rolls: bool,
     /// The crashes since the cluster was last fully replicated.
     crash_budget: CrashBudget,
     isr_race: Option<IsrRace>,
@@ -265,6 +267,7 @@ impl Simulation {
             machines,
             joining: None,
             page_cache: spec.page_cache,
+            rolls: spec.rolls,
             crash_budget: CrashBudget::Unused,
             isr_race: None,
             disks: disks::DiskFaultState::of(spec.disks),

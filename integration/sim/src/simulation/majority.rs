@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use goatq_broker::partition::Partition;
 use goatq_traffic::{LOAD, TXN_TOPIC};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -85,8 +86,13 @@ impl Simulation {
             && now >= slow.due
         {
             slow.due = now + slow.interval;
-            slow.machine.release_writes();
-            slow.machine.hold_writes();
+            if self.rolls {
+                // Compaction blocks its thread until a segment write completes, which a simulated node cannot do.
+                slow.machine.step_slow_disk();
+            } else {
+                slow.machine.release_writes();
+                slow.machine.hold_writes();
+            }
         }
     }
 
@@ -94,6 +100,7 @@ impl Simulation {
         if let Some(slow) = self.majority.as_mut().and_then(|majority| majority.slow_disk.take()) {
             self.note(&format!("the disk of {} is quick again", slow.machine.host));
             slow.machine.release_writes();
+            slow.machine.disk().resume();
         }
     }
 
@@ -141,7 +148,12 @@ impl Simulation {
         } else if needs_only_two && self.rng.random_bool(0.7) {
             self.count(Case::NodeStaysDown);
             self.keep_down(victim, Duration::MAX);
-            self.run_until("two nodes lead every partition with three replicas", Self::are_all_led)?;
+            self.run_until("two nodes lead every partition with three replicas", |simulation| {
+                simulation.has_each_partition(|replica| replica.is_leader() || has_torn_end(replica))
+            })?;
+            if !self.has_each_partition(Partition::is_leader) {
+                self.count(Case::TornEnd);
+            }
             self.keep_down(victim, self.sim.elapsed() + Duration::from_millis(500));
         }
         Ok(())
@@ -175,16 +187,17 @@ impl Simulation {
         self.down.iter_mut().filter(|(machine, _)| machine.id == id).for_each(|(_, due)| *due = until);
     }
 
-    /// Whether a running node leads each partition that has a replica on every node.
-    fn are_all_led(&self) -> bool {
+    /// Whether each partition that is assigned to every node has a running replica that matches.
+    fn has_each_partition(&self, matches: fn(&Partition) -> bool) -> bool {
         let nodes = self.nodes();
-        let is_led = |topic, index| {
-            nodes.iter().any(|view| view.node.partitions().get_by_id(topic, index).is_some_and(|it| it.is_leader()))
+        let has_match = |topic, index| {
+            nodes.iter().any(|view| view.node.partitions().get_by_id(topic, index).is_some_and(|it| matches(&it)))
         };
         let Some(view) = nodes.iter().find(|view| self.machine(view.id).is_serving()) else { return false };
         view.node.image().topics.iter().all(|topic| {
             let mut partitions = (0..).zip(&topic.partitions);
-            partitions.all(|(index, assigned)| assigned.replicas.len() < self.machines.len() || is_led(topic.id, index))
+            partitions
+                .all(|(index, assigned)| assigned.replicas.len() < self.machines.len() || has_match(topic.id, index))
         })
     }
 
@@ -193,4 +206,9 @@ impl Simulation {
         self.injections += 1;
         self.majority.get_or_insert_default().watch.cases.add(case, 1);
     }
+}
+
+/// Writes that a power failure has reordered look like damage. Such a log counts only once all replicas are back.
+fn has_torn_end(replica: &Partition) -> bool {
+    !replica.log().loss_reports().is_empty()
 }
