@@ -366,3 +366,20 @@ fn maintenance_visits_a_log_only_while_it_has_work() {
     logs[7].purge(i64::MAX).unwrap();
     assert_eq!(active_at(100_000), 0);
 }
+
+#[test]
+fn staged_appends_leave_the_index_files_to_maintenance() {
+    let disk = SimDisk::new(1);
+    let journal = JournalLimits { direct_bytes: 4096, ..JournalLimits::default() };
+    let dir = LogDir::open(Arc::new(disk.clone()), Path::new(DIR), LogDirConfig { journal, ..config() }).unwrap();
+    let log = dir.open_log(request(0), 0).unwrap();
+    let index = log.dir().join("00000000000000000000.index");
+    let entries = || disk.open(&index, OpenMode::Read).map_or(0, |file| file.len().unwrap() / 8);
+    for _ in 0..3 {
+        (0..100).for_each(|_| append(&log, 5_000));
+        block_on(dir.commit().commit_round());
+    }
+    assert_eq!(entries(), 0);
+    log.upkeep();
+    assert_eq!(entries(), 299);
+}

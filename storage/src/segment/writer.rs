@@ -23,6 +23,8 @@ use crate::io::unless_exhausted;
 
 /// Entries kept in memory before they are written.
 const PENDING_ENTRIES: usize = 256;
+/// Maintenance writes the entries of staged batches. An append does so only at this many.
+const MAX_STAGED_ENTRIES: usize = 16 * PENDING_ENTRIES;
 
 /// Generates the index entries for a segment's batches.
 #[derive(Clone, Debug)]
@@ -222,11 +224,20 @@ impl SegmentWriter {
     /// are enough.
     pub(crate) fn record_written(&mut self, position: u64, header: &BatchHeader) -> io::Result<()> {
         self.segment.set_size(position + header.size() as u64);
-        self.record_staged(position, header)
+        self.record(position, header, PENDING_ENTRIES)
     }
 
     /// Records a staged batch, which is indexed now and written later.
     pub(crate) fn record_staged(&mut self, position: u64, header: &BatchHeader) -> io::Result<()> {
+        self.record(position, header, MAX_STAGED_ENTRIES)
+    }
+
+    /// Returns whether the buffered entries are worth a write.
+    pub(crate) fn has_due_entries(&self) -> bool {
+        self.builder.offsets.len() >= PENDING_ENTRIES
+    }
+
+    fn record(&mut self, position: u64, header: &BatchHeader, max_pending: usize) -> io::Result<()> {
         self.first_timestamp.get_or_insert(header_timestamp(header));
         self.segment.unindexed.lock().observe(position, header);
         if header.record_count == 0 {
@@ -236,7 +247,7 @@ impl SegmentWriter {
         self.size = position + header.size() as u64;
         // Each attempt encodes all buffered entries, so a full disk must not cause one per batch.
         let pending = self.builder.offsets.len();
-        if pending > 0 && pending.is_multiple_of(PENDING_ENTRIES) { self.write_indexes_unless_full() } else { Ok(()) }
+        if pending > 0 && pending.is_multiple_of(max_pending) { self.write_indexes_unless_full() } else { Ok(()) }
     }
 
     /// Like [`Self::write_indexes`], but without space or descriptors the entries stay in memory. A checkpoint or a

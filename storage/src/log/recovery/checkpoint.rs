@@ -122,6 +122,7 @@ impl Log {
             self.restore_folder()?;
             if !closing {
                 self.write_back()?;
+                self.load_index_ends();
             }
             let plan = {
                 let mut state = self.state.lock();

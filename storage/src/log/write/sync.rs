@@ -72,6 +72,7 @@ impl Syncable for Log {
             // Trimming only matters to other programs that read the file. The next call retries.
             tracing::debug!(log = %self.name, %error, "failed to trim padding from a segment; retrying");
         }
+        self.write_due_entries();
         has_old
     }
 
@@ -91,6 +92,36 @@ pub(in crate::log) struct EndedHistory {
 }
 
 impl Log {
+    /// Writes the index entries that staged appends have left. Blocks.
+    fn write_due_entries(&self) {
+        let Some(_structure) = self.structure.try_lock() else { return };
+        if !self.state.lock().writer.has_due_entries() {
+            return;
+        }
+        self.load_index_ends();
+        let mut state = self.state.lock();
+        if self.check_writable(&state).is_ok()
+            && let Err(error) = state.writer.write_indexes_unless_full()
+        {
+            drop(self.poison("index write", error));
+        }
+    }
+
+    /// Creates the active segment's indexes, or reads their last pages. Otherwise the kernel may have to read from the
+    /// disk during the next index write, which holds the log's lock. The caller holds the structure lock. Blocks.
+    pub(in crate::log) fn load_index_ends(&self) {
+        let state = self.state.lock();
+        if self.check_writable(&state).is_err() || state.writer.pending().0.is_empty() {
+            return;
+        }
+        let segment = state.writer.segment.clone();
+        drop(state);
+        for index in [&segment.offset_index, &segment.time_index] {
+            // The write reports an error that lasts.
+            let _ = index.get_or_create().and_then(|file| file.read_at(&mut [0], file.len()?.saturating_sub(1)));
+        }
+    }
+
     /// Trims the sealed segments that are completely written, and the active one if appends have paused. Blocks.
     fn trim_padding(&self, has_paused: bool) -> io::Result<()> {
         let Some(_structure) = self.structure.try_lock() else { return Ok(()) };
