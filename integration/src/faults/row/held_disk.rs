@@ -3,6 +3,7 @@
 //! That disk's file system is frozen, and returns as it was then. A marker record shows that each round reaches the
 //! case: it is acknowledged with a full ISR, and after the power failure only the other two disks have it.
 
+use std::fs::File;
 use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
@@ -52,6 +53,11 @@ impl HeldDisk {
             testbed.wait_fully_replicated(STEP_TIMEOUT)?;
             // The first write of an epoch also changes other files.
             self.write_marker(testbed, guide)?;
+            // A freeze writes back all files. If only that node had them, it would register first after the restart,
+            // lose its eligibility, and never have to lead.
+            for volume in &self.volumes {
+                rustix::fs::syncfs(File::open(volume.mount_point())?)?;
+            }
             self.volumes[index].freeze()?;
             self.write_marker(testbed, guide)?;
             // The first acknowledgements may be of older records.
