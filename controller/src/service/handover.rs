@@ -1,9 +1,13 @@
 //! Lets leaders drain before a planned change deposes them: an election, maintenance or a reassignment.
 //!
-//! The command is decided twice. The first decision shows whom it would depose, and is committed only if that is nobody.
+//! The command is decided again after each drain, and is committed once it deposes no leader that was not asked to drain.
 //! A leader that proposes the change itself, because it stops or completes a reassignment, drains without being asked.
 
-use std::{collections::BTreeMap, sync::OnceLock, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::OnceLock,
+    time::Duration,
+};
 
 use futures_util::future::{BoxFuture, join, join_all};
 use goatq_protocol::Uuid;
@@ -67,13 +71,17 @@ impl LeaderRequest for ConfirmSyncs {
 
 /// Carries out a command, or else returns the request for each leader that it would depose.
 #[derive(Clone)]
-struct UnlessDeposing<C>(C);
+struct UnlessDeposing<C> {
+    command: C,
+    /// The partitions that need no further drain.
+    drained: BTreeSet<(Uuid, i32)>,
+}
 
 impl<C: Command> Command for UnlessDeposing<C> {
     type Response = Result<C::Response, BTreeMap<u64, BeginHandover>>;
 
     fn decide(self, cx: &mut Context<'_>) -> Decision<Self::Response> {
-        let Decision { records, response } = self.0.decide(cx);
+        let Decision { records, response } = self.command.decide(cx);
         let mut deposed: BTreeMap<u64, BeginHandover> = BTreeMap::new();
         for record in &records {
             if let MetadataRecord::PartitionChange(change) = record
@@ -82,6 +90,7 @@ impl<C: Command> Command for UnlessDeposing<C> {
                 && let Ok(leader) = u64::try_from(before.leader)
                 && change.leader >= 0
                 && change.leader != before.leader
+                && !self.drained.contains(&(topic.id, change.partition_id))
             {
                 let stays = change.replicas.as_ref().is_none_or(|replicas| replicas.contains(&before.leader));
                 let entry = (topic.id, change.partition_id, before.leader_epoch, stays.then_some(change.leader));
@@ -109,17 +118,24 @@ impl Controller {
     ) -> BoxFuture<'_, Result<C::Response, SubmitError>> {
         Box::pin(async move {
             drop(self.running.handovers.order.write().await);
-            let deposed = match self.submit_once_formed(UnlessDeposing(command.clone())).await? {
+            let mut command = UnlessDeposing { command, drained: BTreeSet::new() };
+            let mut deposed = match self.submit_once_formed(command.clone()).await? {
                 Ok(response) => return Ok(response),
                 Err(deposed) => deposed,
             };
             let controller = self.clone();
             // Producers now wait for the change, so it goes on even if the caller gives up.
             let change = tokio::spawn(async move {
-                let place = controller.running.handovers.order.read().await;
-                join_all(deposed.into_iter().map(|(leader, request)| controller.drain(leader, request))).await;
-                // The first poll queues the command.
-                join(controller.submit_here(command), async move { drop(place) }).await.0
+                loop {
+                    let place = controller.running.handovers.order.read().await;
+                    command.drained.extend(deposed.values().flat_map(|it| &it.0).map(|(id, index, ..)| (*id, *index)));
+                    join_all(deposed.into_iter().map(|(leader, request)| controller.drain(leader, request))).await;
+                    // The first poll queues the command.
+                    match join(controller.submit_here(command.clone()), async move { drop(place) }).await.0? {
+                        Ok(response) => return Ok(response),
+                        Err(others) => deposed = others,
+                    }
+                }
             });
             change.await.unwrap_or(Err(SubmitError::Stopped))
         })
