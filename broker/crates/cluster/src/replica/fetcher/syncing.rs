@@ -19,7 +19,7 @@ use super::{Followed, LeaderFetcher};
 /// Longer than most syncs of a sound SSD or cloud volume.
 const LINGER: Duration = Duration::from_millis(5);
 /// Without new records, requests back off. They report a long sync late by at most its time divided by this.
-const REPORT_DIVISOR: u32 = 8;
+const REPORT_DIVISOR: u32 = 32;
 
 impl LeaderFetcher {
     /// Lingers, and then waits for as long as the unsynced records must not grow.
