@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 import jvm
-from launcher import Node, Process, reserve_address, write_properties
+from launcher import Node, Process, goatq_binary, reserve_address, write_properties
 
 HERE = Path(__file__).parent
 JARS = HERE / "java/target/libs"
@@ -119,7 +119,8 @@ def build(client: str, folder: Path, env: dict[str, str]) -> list[object]:
         case "java":
             return ["java", *jvm.SMALL, QUIET, "-cp", f"java/target/classes:{JARS}/*", "goatq.Checks"]
         case "tools":
-            return ["env", f"LIBS={JARS}", f"JDK_JAVA_OPTIONS={archive_classes(folder, env)}", "tools/checks.sh"]
+            options = f"JDK_JAVA_OPTIONS={archive_classes(folder, env)}"
+            return ["env", f"LIBS={JARS}", f"GOATQ={goatq_binary()}", options, "tools/checks.sh"]
         case "streams":
             sources = [*(HERE / client).glob("*.java"), jvm.HERE / "launcher/Launcher.java"]
             class_path = jvm.compile_java(folder / "classes", [JARS], *sources)

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # Kafka's own command-line tools, unchanged, against one node. LIBS is a folder with their jars (../run makes it).
+# GOATQ is the binary that exchanges offsets files with them.
 # LOG_DIR, when set, is the broker's data directory: dump-log then reads the files in it.
 # SECURE, when set, is the address of a listener with SASL_SSL and an authorizer behind it; its certificate is in the file CA.
 set -uo pipefail
@@ -42,6 +43,21 @@ delete_records() {
   echo "{\"partitions\": [{\"topic\": \"$topic\", \"partition\": 0, \"offset\": 10}], \"version\": 1}" >"$work/delete.json"
   t DeleteRecordsCommand --offset-json-file "$work/delete.json"
 }
+goatq_group() { "$GOATQ" group "$@" --yes "${security[@]}" --bootstrap-server "$BOOTSTRAP" 2>>"$work/err"; }
+offsets_round_trip() { # groups...: prints their offsets from goatQ's file (21), then those from Kafka's (31)
+  local name target=$1 named=()
+  [ $# = 1 ] || target=--all-groups
+  for name; do
+    named+=(--group "$name")
+    goatq_group reset-offsets "$name" --topic "$topic" --to 21 >/dev/null || return
+  done
+  goatq_group export-offsets "$@" >"$work/goatq.csv" &&
+    groups --reset-offsets "${named[@]}" --topic "$topic" --shift-by 10 --dry-run --export >"$work/kafka.csv" &&
+    goatq_group reset-offsets "$target" --from-file "$work/kafka.csv" >/dev/null &&
+    goatq_group export-offsets "$@" >"$work/applied.csv" &&
+    groups --reset-offsets "${named[@]}" --from-file "$work/goatq.csv" --execute >/dev/null &&
+    goatq_group export-offsets "$@" | cat - "$work/applied.csv" | sed 's/.*,//' | xargs
+}
 producer_perf() {
   tool org.apache.kafka.tools.ProducerPerformance --topic "$topic-perf" --num-records 20000 --record-size 1000 --throughput -1 \
     --producer-props "bootstrap.servers=$BOOTSTRAP" acks=all
@@ -73,6 +89,8 @@ check consumer-groups-list "^$group\$" groups --list
 check consumer-groups-describe "$group +$topic +0 +200 +250 +50" groups --describe --group "$group"
 check consumer-groups-state "$group.*Empty" groups --describe --group "$group" --state
 check consumer-groups-reset "$group +$topic +0 +100" groups --reset-offsets --group "$group" --topic "$topic" --to-offset 100 --execute
+check offsets-file-of-one-group '^21 31$' offsets_round_trip "$group"
+check offsets-file-of-two-groups '^21 21 31 31$' offsets_round_trip "$group" "$group, \"quoted\"; too"
 check consumer-groups-delete-offsets "Request succeeded.*|$topic +0 +Successful" groups --delete-offsets --group "$group" --topic "$topic"
 check consumer-groups-delete "Deletion of requested consumer groups .*$group.* was successful" groups --delete --group "$group"
 check configs-groups "Completed updating config" tool kafka.admin.ConfigCommand --bootstrap-server "$BOOTSTRAP" --alter \

@@ -238,6 +238,15 @@ impl Admin {
         })
     }
 
+    /// Describes the groups whose names are selected, sorted. Fails if a missing coordinator may hide one.
+    pub fn groups_where<'a>(&'a self, selects: &'a dyn Fn(&str) -> bool) -> LocalBoxFuture<'a, Result<Vec<Group>>> {
+        Box::pin(async move {
+            let mut listings = self.retrying(|| self.all_groups()).await?;
+            listings.retain(|listing| selects(&listing.name));
+            self.describe_groups(listings).await
+        })
+    }
+
     pub(crate) async fn describe_groups(&self, listings: Vec<GroupListing>) -> Result<Vec<Group>> {
         let mut batches: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for listing in listings {

@@ -13,6 +13,9 @@ use super::groups::GroupType;
 use super::offsets::{Located, Position};
 use super::{Admin, AdminError, ErrorKind, Result, check};
 
+/// Offsets by topic and partition.
+pub type PartitionOffsets = BTreeMap<String, BTreeMap<i32, i64>>;
+
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TopicSelection {
@@ -84,6 +87,26 @@ impl Admin {
         topics: &'a [TopicSelection],
         to: Position,
     ) -> LocalBoxFuture<'a, Result<ResetPlan>> {
+        self.plan_offsets(group, topics, to, None)
+    }
+
+    /// Plans a reset to the given offsets, each limited to its log's start and end.
+    pub async fn plan_reset_to(&self, group: &str, offsets: &PartitionOffsets) -> Result<ResetPlan> {
+        let mut topics = Vec::new();
+        for (topic, offsets) in offsets {
+            topics.push(TopicSelection { topic: topic.clone(), partitions: offsets.keys().copied().collect() });
+        }
+        self.plan_offsets(group, &topics, Position::Shift(0), Some(offsets)).await
+    }
+
+    /// A partition's offset in `given` takes the place of `to`.
+    fn plan_offsets<'a>(
+        &'a self,
+        group: &'a str,
+        topics: &'a [TopicSelection],
+        to: Position,
+        given: Option<&'a PartitionOffsets>,
+    ) -> LocalBoxFuture<'a, Result<ResetPlan>> {
         Box::pin(async move {
             let current = match self.group(group).await {
                 Err(error) if error.kind == ErrorKind::NotFound && !topics.is_empty() => None,
@@ -109,7 +132,9 @@ impl Admin {
             let mut changes = Vec::new();
             for Located { topic, partition, start, end, offset } in self.locate(&selection, to, false).await? {
                 let from = committed.get(&(topic.as_str(), partition)).copied().flatten();
-                let to = match (to, from) {
+                let given = given.and_then(|offsets| offsets.get(&topic)?.get(&partition).copied());
+                let to = match (given.map_or(to, Position::Offset), from) {
+                    (Position::Offset(offset), _) => offset.clamp(start, end),
                     (Position::Shift(by), Some(from)) => from.saturating_add(by).clamp(start, end),
                     (Position::Shift(_), None) => {
                         let message = format!("group {group} has no offset to shift in partition {topic}-{partition}");

@@ -1,43 +1,64 @@
 //! `goatq group`: classic, consumer, share and Streams groups.
 
+mod delete;
+mod export;
+mod offsets_file;
+mod reset;
+
 use std::collections::BTreeMap;
 use std::process::ExitCode;
 
-use anyhow::ensure;
 use clap::{Args, Subcommand};
 use serde_json::json;
 
 use super::connect::ClientArgs;
-use super::table::{Table, count, escape, list, optional};
+use super::names::Names;
+use super::table::{Table, escape, list, optional};
 use super::{exit, parse};
 use goatq_admin::groups::{Group, GroupListing, GroupType};
-use goatq_admin::offsets::Position;
 use goatq_admin::reset::TopicSelection;
-use goatq_admin::{Admin, ErrorKind};
+use goatq_admin::{Admin, AdminError, ErrorKind};
+use offsets_file::Row;
 
 #[derive(Debug, Subcommand)]
 pub enum GroupCommand {
     /// List groups with their type, state and total lag.
     #[command(alias = "ls")]
     List {
+        /// Names of the groups [default: all]
+        #[arg(value_name = "GROUP")]
+        groups: Vec<String>,
+        /// List every group whose whole name matches one of the arguments.
+        #[arg(long, short, requires = "groups")]
+        regex: bool,
         /// Only groups of this type: classic, consumer, share or streams.
         #[arg(long = "type", value_name = "TYPE", value_parser = group_type)]
         group_type: Option<GroupType>,
     },
-    /// Show a group's members, offsets and lag.
+    /// Show the members, offsets and lag of groups.
     Describe {
-        /// Name of the group.
-        group: String,
+        /// Names of the groups.
+        #[arg(required = true, value_name = "GROUP")]
+        groups: Vec<String>,
+        /// Describe every group whose whole name matches one of the arguments.
+        #[arg(long, short)]
+        regex: bool,
     },
     /// Show the lag per partition.
     Lag {
         /// Names of the groups [default: all]
         #[arg(value_name = "GROUP")]
         groups: Vec<String>,
+        /// Show every group whose whole name matches one of the arguments.
+        #[arg(long, short, requires = "groups")]
+        regex: bool,
     },
+    /// Print committed offsets as the CSV that reset-offsets and kafka-consumer-groups read with --from-file.
+    #[command(alias = "export")]
+    ExportOffsets(export::Export),
     /// Move the offsets of a group that has no members.
     #[command(aliases = ["reset", "seek"])]
-    ResetOffsets(Reset),
+    ResetOffsets(reset::Reset),
     /// Delete a group's offsets in one topic.
     DeleteOffsets {
         /// Name of the group.
@@ -48,29 +69,44 @@ pub enum GroupCommand {
     },
     /// Delete groups that have no members, with their offsets.
     #[command(alias = "rm")]
-    Delete {
-        /// Names of the groups.
-        #[arg(required = true, value_name = "GROUP")]
-        groups: Vec<String>,
-        /// Skip groups that do not exist.
-        #[arg(long)]
-        if_exists: bool,
-    },
+    Delete(delete::Delete),
 }
 
 #[derive(Debug, Args)]
-pub struct Reset {
-    /// Name of the group.
-    group: String,
-    /// start, end, an offset, +N or -N from the current offset, an age such as 2h, or a time.
-    #[arg(long, value_name = "POSITION", allow_hyphen_values = true, value_parser = parse::position)]
-    to: Position,
-    /// A topic, or some of its partitions. Repeatable [default: wherever the group has offsets]
+struct Topics {
+    /// A topic, or some of its partitions. Repeatable [default: all that have offsets]
     #[arg(long, short, value_name = "TOPIC[:0,1,2]", value_parser = parse::topic_selection)]
     topic: Vec<TopicSelection>,
-    /// Print the new offsets without applying them.
-    #[arg(long)]
-    dry_run: bool,
+    /// Comma-separated topics.
+    #[arg(long, value_name = "TOPICS", value_delimiter = ',')]
+    topics: Vec<String>,
+}
+
+impl Topics {
+    fn selected(&self) -> Vec<TopicSelection> {
+        let whole = self.topics.iter().map(|topic| TopicSelection { topic: topic.clone(), partitions: Vec::new() });
+        self.topic.iter().cloned().chain(whole).collect()
+    }
+
+    /// Keeps the selected rows. Fails if there is none, or if a named topic or partition has none.
+    fn narrow(&self, rows: &mut Vec<Row>, source: &str) -> Result<(), AdminError> {
+        let missing = |what: &str| Err(AdminError::new(ErrorKind::NotFound, format!("{source} has no {what}")));
+        let selected = self.selected();
+        for TopicSelection { topic, partitions } in &selected {
+            let present: Vec<_> = rows.iter().filter(|row| row.topic == *topic).map(|row| row.partition).collect();
+            if present.is_empty() {
+                return missing(&format!("offsets in topic {topic}"));
+            }
+            if let Some(partition) = partitions.iter().find(|partition| !present.contains(partition)) {
+                return missing(&format!("offset in partition {topic}-{partition}"));
+            }
+        }
+        let includes = |it: &TopicSelection, row: &Row| {
+            it.topic == row.topic && (it.partitions.is_empty() || it.partitions.contains(&row.partition))
+        };
+        rows.retain(|row| selected.is_empty() || selected.iter().any(|it| includes(it, row)));
+        if rows.is_empty() { missing("offsets") } else { Ok(()) }
+    }
 }
 
 fn group_type(text: &str) -> Result<GroupType, &'static str> {
@@ -79,22 +115,29 @@ fn group_type(text: &str) -> Result<GroupType, &'static str> {
 
 pub async fn run(admin: &Admin, args: &ClientArgs, command: &GroupCommand) -> anyhow::Result<ExitCode> {
     match command {
-        GroupCommand::List { group_type } => {
-            let mut groups = admin.groups(None).await?;
+        GroupCommand::List { groups, regex, group_type } => {
+            let mut groups = find_reachable(admin, &Names::new("group", groups, *regex)?, false).await?;
             groups.retain(|group| group_type.is_none_or(|wanted| wanted == group.listing.group_type));
             args.finish(&groups, || summaries(&groups))
         }
-        GroupCommand::Describe { group } => {
-            let group = admin.group(group).await?;
-            args.finish(&group, || description(&group))
+        GroupCommand::Describe { groups, regex } => {
+            let names = Names::new("group", groups, *regex)?;
+            if let Some([name]) = names.exact() {
+                let group = admin.group(name).await.map_err(|error| names.explain(error))?;
+                return args.finish(&group, || description(&group));
+            }
+            let groups = find_reachable(admin, &names, true).await?;
+            let described = groups.iter().filter(|group| group.error.is_none());
+            args.print(&groups, || described.map(description).collect::<Vec<_>>().join("\n"))?;
+            Ok(report_errors(groups))
         }
-        GroupCommand::Lag { groups } => {
-            let groups = admin.groups(Some(groups.as_slice()).filter(|names| !names.is_empty())).await?;
+        GroupCommand::Lag { groups, regex } => {
+            let groups = find_reachable(admin, &Names::new("group", groups, *regex)?, true).await?;
             args.print(&groups, || lags(&groups))?;
-            let errors = groups.into_iter().filter_map(|group| group.error);
-            Ok(errors.fold(ExitCode::SUCCESS, |_, error| exit::report(&error.into())))
+            Ok(report_errors(groups))
         }
-        GroupCommand::ResetOffsets(command) => reset(admin, args, command).await,
+        GroupCommand::ExportOffsets(command) => command.run(admin, args).await,
+        GroupCommand::ResetOffsets(command) => command.run(admin, args).await,
         GroupCommand::DeleteOffsets { group, topic } => {
             admin.group(group).await?;
             args.confirm(format!("Delete the offsets of group {group} in topic {topic}?"))?;
@@ -102,45 +145,31 @@ pub async fn run(admin: &Admin, args: &ClientArgs, command: &GroupCommand) -> an
             let text = || escape(&format!("Deleted the offsets of group {group} in topic {topic}."));
             args.finish(&json!({ "group": group, "topic": topic }), text)
         }
-        GroupCommand::Delete { groups, if_exists } => {
-            if !if_exists {
-                admin.groups(Some(groups)).await?;
-            }
-            args.confirm(match groups.as_slice() {
-                [name] => format!("Delete group {name} and its offsets?"),
-                names => format!("Delete groups {} and their offsets?", names.join(", ")),
-            })?;
-            args.for_each(groups, async |name| match admin.delete_group(name).await {
-                Err(error) if error.kind == ErrorKind::NotFound && *if_exists => {
-                    Ok(("absent", format!("Group {name} does not exist.")))
-                }
-                result => result.map(|()| ("deleted", format!("Deleted group {name}."))),
-            })
-            .await
-        }
+        GroupCommand::Delete(command) => command.run(admin, args).await,
     }
 }
 
-async fn reset(admin: &Admin, args: &ClientArgs, command: &Reset) -> anyhow::Result<ExitCode> {
-    let group = &command.group;
-    let plan = admin.plan_reset(group, &command.topic, command.to).await?;
-    parse::check_offset(command.to, plan.changes.iter().map(|change| change.to))?;
-    let mut table = Table::new(&["TOPIC", "PARTITION", "OFFSET", "NEW-OFFSET"]);
-    for change in &plan.changes {
-        table.row(&[&change.topic, &change.partition, &optional(change.from), &change.to]);
-    }
-    if command.dry_run {
-        return args.finish(&plan, || table);
-    }
-    ensure!(plan.members == 0, "group {group} has {}; stop its consumers first", count(plan.members, "active member"));
-    args.note(table);
-    let offsets = count(plan.changes.len(), "offset");
-    args.confirm(match plan.exists {
-        true => format!("Reset {offsets} of group {group}?"),
-        false => format!("Group {group} does not exist. Create it as a consumer group with {offsets}?"),
-    })?;
-    admin.apply_reset(&plan).await?;
-    args.finish(&plan, || escape(&format!("Reset {offsets} of group {group}.")))
+/// Describes all selected groups, or fails.
+async fn find(admin: &Admin, names: &Names<'_>) -> anyhow::Result<Vec<Group>> {
+    let groups = match names.exact() {
+        Some(exact) => admin.groups(Some(exact)).await.map_err(|error| names.explain(error))?,
+        None => admin.groups_where(&|name| names.selects(name)).await?,
+    };
+    names.check_matches(groups.iter().map(|group| &group.listing.name), true)?;
+    Ok(groups)
+}
+
+/// Like [`find`], but also works during an outage, when it misses the groups that have no coordinator.
+async fn find_reachable(admin: &Admin, names: &Names<'_>, needs_match: bool) -> anyhow::Result<Vec<Group>> {
+    let mut groups = admin.groups(names.exact()).await.map_err(|error| names.explain(error))?;
+    groups.retain(|group| names.selects(&group.listing.name));
+    names.check_matches(groups.iter().map(|group| &group.listing.name), needs_match)?;
+    Ok(groups)
+}
+
+fn report_errors(groups: Vec<Group>) -> ExitCode {
+    let errors = groups.into_iter().filter_map(|group| group.error);
+    errors.fold(ExitCode::SUCCESS, |_, error| exit::report(&error.into()))
 }
 
 fn summaries(groups: &[Group]) -> String {

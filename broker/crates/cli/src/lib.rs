@@ -15,6 +15,7 @@ pub mod execute;
 pub mod exit;
 pub mod group;
 pub mod mirror;
+mod names;
 pub mod parse;
 pub mod profile;
 pub mod progress;

@@ -21,8 +21,16 @@ fn check_group(cli: &Cli, group_type: &str, leave: impl FnOnce()) {
     assert_eq!((&group["type"], &group["members"][0]["assignment"]), (&json!(group_type), &json!({ "t": [0] })));
     cli.fails("group reset-offsets g --to start -y", 1, "1 active member");
     cli.fails("group delete g -y", 1, "active members");
+    let from_file = "group reset-offsets g --from-file - -y";
+    assert!(String::from_utf8_lossy(&cli.output(from_file, b"t,0,2").stderr).contains("1 active member"));
     leave();
     cli.shows(&format!("group list --type {group_type}"), &format!("g {group_type} Empty 0"));
+    cli.pipe(from_file, "t,0,2");
+    assert_eq!(cli.ok("group export-offsets g"), "t,0,2\n");
+    match group_type {
+        "share" => cli.fails("group export-offsets --all-groups", 5, "leaving out share group g"),
+        _ => assert_eq!(cli.ok("group export-offsets --all-groups"), "g,t,0,2\n"),
+    }
     cli.ok("group reset-offsets g --to 4 --topic t -y");
     cli.ok("group reset-offsets g --to +2 -y");
     assert_eq!(cli.json("group reset-offsets g --to -100 --dry-run")["changes"][0]["to"], 0);

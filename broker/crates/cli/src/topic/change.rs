@@ -1,4 +1,4 @@
-//! `goatq topic create`, `alter`, `delete` and `trim`.
+//! `goatq topic create`, `alter` and `trim`.
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;
@@ -63,16 +63,6 @@ pub struct Alter {
     /// Do not wait until new replicas are in sync.
     #[arg(long)]
     no_wait: bool,
-}
-
-#[derive(Debug, Args)]
-pub struct Delete {
-    /// Names of the topics.
-    #[arg(required = true, value_name = "TOPIC")]
-    topics: Vec<String>,
-    /// Skip topics that do not exist.
-    #[arg(long)]
-    if_exists: bool,
 }
 
 #[derive(Debug, Args)]
@@ -189,31 +179,6 @@ impl Alter {
             return Err(AdminError::new(ErrorKind::Failed, "another client cancelled the reassignment"));
         }
         Ok(())
-    }
-}
-
-impl Delete {
-    pub(super) async fn run(&self, admin: &Admin, args: &ClientArgs) -> anyhow::Result<ExitCode> {
-        let mut existing = Vec::new();
-        for name in &self.topics {
-            match admin.topic(name).await {
-                Ok(topic) if topic.internal => anyhow::bail!("{name} is an internal topic, which the cluster needs"),
-                Err(error) if error.kind == ErrorKind::NotFound && self.if_exists => {}
-                topic => existing.push(topic?.name),
-            }
-        }
-        match existing.as_slice() {
-            [] => {}
-            [name] => args.confirm(format!("Delete topic {name} and all its records?"))?,
-            names => args.confirm(format!("Delete topics {} and all their records?", names.join(", ")))?,
-        }
-        args.for_each(&self.topics, async |name| {
-            if !existing.iter().any(|topic| topic == name) {
-                return Ok(("absent", format!("Topic {name} does not exist.")));
-            }
-            admin.delete_topic(name).await.map(|()| ("deleted", format!("Deleted topic {name}.")))
-        })
-        .await
     }
 }
 
