@@ -3,6 +3,7 @@
 mod backup;
 mod balancer;
 mod cluster;
+mod data_types;
 mod dev;
 mod diagnosis;
 mod groups;

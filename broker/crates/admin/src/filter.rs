@@ -9,6 +9,7 @@
 mod document;
 mod functions;
 mod operands;
+mod pasted;
 mod paths;
 #[cfg(test)]
 mod reference_tests;
@@ -18,6 +19,7 @@ mod tests;
 mod text;
 
 use crate::consume::ConsumedRecord;
+use crate::data_type::{DataType, DataTypes, Typed};
 use crate::schemas::codec::{Decoded, Decoder, Encoded, Part};
 use crate::{AdminError, ErrorKind, Result};
 use syntax::Expression;
@@ -30,6 +32,7 @@ const MAX_FILTER_BYTES: usize = 1000;
 pub struct Filter {
     text: Option<Text>,
     expression: Option<Expression>,
+    types: DataTypes,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -40,10 +43,25 @@ pub enum Verdict {
     Unchecked(AdminError),
 }
 
-/// A record, with each part that names a schema.
+/// A record, with each part that names a schema or has a type.
 struct Candidate<'a> {
     record: &'a ConsumedRecord,
     encoded: Vec<(Part, Encoded<'a>)>,
+    types: DataTypes,
+}
+
+/// How a key or value is read.
+enum Reading<'a> {
+    Bytes,
+    Schema(Encoded<'a>),
+    Type(DataType),
+}
+
+/// What a reader sees in place of a part's bytes. At most one field is set.
+#[derive(Default)]
+pub struct ShownPart {
+    pub decoded: Option<Decoded>,
+    pub typed: Option<Typed>,
 }
 
 impl<'a> Candidate<'a> {
@@ -66,7 +84,12 @@ impl Filter {
         Ok(Self {
             text: (!text.is_empty()).then(|| Text::new(text)).transpose()?,
             expression: (!expression.is_empty()).then(|| Expression::parse(expression)).transpose()?,
+            types: DataTypes::default(),
         })
+    }
+
+    pub fn with_types(self, types: DataTypes) -> Self {
+        Self { types, ..self }
     }
 
     pub fn is_empty(&self) -> bool {
@@ -80,14 +103,47 @@ impl Filter {
 
     /// Decodes the parts that the filter reads, and applies it. Drops the decoder if the broker has no registry.
     pub async fn judge(&self, record: &ConsumedRecord, decoder: &mut Option<Decoder<'_>>) -> Verdict {
-        let mut candidate = Candidate { record, encoded: Vec::new() };
+        let mut candidate = Candidate { record, encoded: Vec::new(), types: DataTypes::default() };
         for part in [Part::Key, Part::Value] {
             if self.text.is_some() || self.expression.as_ref().is_some_and(|expression| expression.reads(part)) {
-                let encoded = resolve(decoder, record, part).await;
-                candidate.encoded.extend(encoded.map(|encoded| (part, encoded)));
+                match self.reading(record, part, decoder).await {
+                    Reading::Bytes => {}
+                    Reading::Schema(encoded) => candidate.encoded.push((part, encoded)),
+                    Reading::Type(data_type) if part == Part::Key => candidate.types.key = Some(data_type),
+                    Reading::Type(data_type) => candidate.types.value = Some(data_type),
+                }
             }
         }
         self.verdict(&candidate)
+    }
+
+    /// Decodes a part as [`Self::judge`] does, so that a search finds what a reader sees.
+    pub async fn show(&self, record: &ConsumedRecord, part: Part, decoder: &mut Option<Decoder<'_>>) -> ShownPart {
+        match self.reading(record, part, decoder).await {
+            Reading::Bytes => ShownPart::default(),
+            Reading::Schema(encoded) => ShownPart { decoded: Some(encoded.decode()), typed: None },
+            Reading::Type(data_type) => {
+                ShownPart { decoded: None, typed: part.of(record).map(|bytes| Typed::new(data_type, bytes)) }
+            }
+        }
+    }
+
+    async fn reading<'r>(
+        &self,
+        record: &'r ConsumedRecord,
+        part: Part,
+        decoder: &mut Option<Decoder<'_>>,
+    ) -> Reading<'r> {
+        let Some(bytes) = part.of(record) else { return Reading::Bytes };
+        if let Some(data_type) = self.types.of(part) {
+            return Reading::Type(data_type);
+        }
+        let guess = if self.types.guesses { DataType::guess(part, bytes) } else { None };
+        let encoded = resolve(decoder, record, part).await;
+        match guess {
+            Some(data_type) if encoded.as_ref().is_none_or(Encoded::is_doubtful) => Reading::Type(data_type),
+            _ => encoded.map_or(Reading::Bytes, Reading::Schema),
+        }
     }
 
     fn verdict(&self, candidate: &Candidate) -> Verdict {
@@ -102,11 +158,6 @@ impl Filter {
             (Ok(_), Ok(true)) => Verdict::Match,
         }
     }
-}
-
-/// Decodes a part that names a schema. Drops the decoder if the broker has no registry.
-pub async fn decode(decoder: &mut Option<Decoder<'_>>, record: &ConsumedRecord, part: Part) -> Option<Decoded> {
-    Some(resolve(decoder, record, part).await?.decode())
 }
 
 async fn resolve<'r>(decoder: &mut Option<Decoder<'_>>, record: &'r ConsumedRecord, part: Part) -> Option<Encoded<'r>> {

@@ -13,6 +13,7 @@ use goatq_protocol::record::{self, BatchBuilder, BatchOptions, BuildError, Compr
 use serde::Serialize;
 
 use super::error::check_partition;
+use super::schemas::codec::Part;
 use super::topics::Topic;
 use super::{Admin, AdminError, ErrorKind, Result, TIMEOUT_MS, Target, check, single};
 
@@ -26,6 +27,15 @@ pub struct NewRecord {
     pub key: Option<Bytes>,
     pub value: Option<Bytes>,
     pub headers: Vec<(String, Option<Bytes>)>,
+}
+
+impl NewRecord {
+    pub fn part_mut(&mut self, part: Part) -> &mut Option<Bytes> {
+        match part {
+            Part::Key => &mut self.key,
+            Part::Value => &mut self.value,
+        }
+    }
 }
 
 /// A record in the JSON of the commands and the console. `P` has the forms of a key or value.

@@ -4,6 +4,7 @@ use std::fmt::{self, Display};
 
 use goatq_admin::configs::ConfigEntry;
 pub use goatq_admin::count;
+pub(crate) use goatq_admin::shown::escape;
 use jiff::SignedDuration;
 
 /// A longer cell does not widen its column.
@@ -43,19 +44,6 @@ impl Display for Table {
         }
         Ok(())
     }
-}
-
-/// Escapes the characters with which a name or record could control the terminal or reorder a line.
-pub(crate) fn escape(text: &str) -> String {
-    let mut escaped = String::with_capacity(text.len());
-    for character in text.chars() {
-        if character.is_control() || matches!(character, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}') {
-            escaped.extend(character.escape_default());
-        } else {
-            escaped.push(character);
-        }
-    }
-    escaped
 }
 
 /// Escapes text that starts in column `indent`, and wraps it on a terminal. A `command` stays on one line.

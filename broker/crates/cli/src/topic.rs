@@ -2,6 +2,7 @@
 
 mod change;
 mod consume;
+mod data_types;
 mod decode;
 mod delete;
 mod edits;
@@ -11,6 +12,7 @@ mod json_input;
 pub(crate) mod lines;
 mod matching;
 pub(crate) mod produce;
+mod resend;
 mod show;
 mod sources;
 mod undelete;
@@ -46,6 +48,8 @@ pub enum TopicCommand {
     Produce(Box<produce::Produce>),
     /// Print the records of topics.
     Consume(Box<consume::Consume>),
+    /// Send a stored record again, to its topic or another, with or without edits.
+    Resend(Box<resend::Resend>),
 }
 
 pub async fn run(admin: &Admin, args: &ClientArgs, command: &TopicCommand) -> anyhow::Result<ExitCode> {
@@ -60,5 +64,6 @@ pub async fn run(admin: &Admin, args: &ClientArgs, command: &TopicCommand) -> an
         TopicCommand::Trim(command) => command.run(admin, args).await,
         TopicCommand::Produce(command) => command.run(admin, args).await,
         TopicCommand::Consume(command) => command.run(admin, args).await,
+        TopicCommand::Resend(command) => command.run(admin, args).await,
     }
 }

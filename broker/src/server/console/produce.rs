@@ -1,4 +1,4 @@
-//! Encodes and produces records.
+//! Encodes and produces records, and sends stored ones again.
 
 use std::collections::BTreeMap;
 
@@ -6,10 +6,12 @@ use axum::response::Response;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
-use goatq_admin::produce::{NewRecord, RecordInput};
+use goatq_admin::data_type::DataType;
+use goatq_admin::produce::{Header, NewRecord, RecordInput};
+use goatq_admin::resend::Resend;
 use goatq_admin::schemas::codec::{Encoder, Part};
 use goatq_admin::{Admin, AdminError, ErrorKind};
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer};
 
 use super::call::{Call, invalid, json};
 use super::records::MAX_RECORDS;
@@ -19,11 +21,15 @@ use crate::server::http::error::Result;
 const MAX_ENCODED_BYTES: usize = 16 << 20;
 
 #[derive(Deserialize)]
-#[serde(untagged, expecting = r#"a key or value must be null, a string, {"base64": "..."} or {"json": "..."}"#)]
+#[serde(
+    untagged,
+    expecting = r#"a key or value must be null, a string, {"base64": "..."}, {"json": "..."} or {text, type}"#
+)]
 enum Payload {
     Text(String),
     Binary { base64: String },
     Json(JsonPayload),
+    Typed { text: String, r#type: String },
 }
 
 #[derive(Deserialize)]
@@ -34,6 +40,39 @@ struct JsonPayload {
     version: Option<i32>,
     id: Option<i32>,
     message: Option<String>,
+}
+
+/// What is absent stays as in the original.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ResendRequest {
+    from: Origin,
+    #[serde(default, deserialize_with = "present")]
+    key: Option<Option<Payload>>,
+    #[serde(default, deserialize_with = "present")]
+    value: Option<Option<Payload>>,
+    #[serde(default)]
+    headers: Vec<Header<Payload>>,
+    #[serde(default)]
+    remove_headers: Vec<String>,
+    partition: Option<i32>,
+    #[serde(default)]
+    keep_timestamp: bool,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Origin {
+    topic: String,
+    partition: i32,
+    offset: i64,
+    /// Tells the shown record from one that has taken its offset, as in a new topic of the same name.
+    timestamp: Option<i64>,
+}
+
+/// Tells a null field from an absent one.
+fn present<'de, D: Deserializer<'de>>(field: D) -> std::result::Result<Option<Option<Payload>>, D::Error> {
+    Option::deserialize(field).map(Some)
 }
 
 /// The subject, version and id that a payload asks for.
@@ -56,11 +95,35 @@ impl Conversion<'_> {
         }
         let key = self.bytes(input.key, Some(Part::Key)).await?;
         let value = self.bytes(input.value, Some(Part::Value)).await?;
+        let headers = self.headers(input.headers).await?;
+        Ok(NewRecord { partition: input.partition, timestamp, key, value, headers })
+    }
+
+    async fn headers(&mut self, inputs: Vec<Header<Payload>>) -> goatq_admin::Result<Vec<(String, Option<Bytes>)>> {
         let mut headers = Vec::new();
-        for header in input.headers {
+        for header in inputs {
             headers.push((header.key, self.bytes(header.value, None).await?));
         }
-        Ok(NewRecord { partition: input.partition, timestamp, key, value, headers })
+        Ok(headers)
+    }
+
+    /// JSON that selects no schema gets that of the original.
+    async fn replace(
+        &mut self,
+        resend: &mut Resend<'_>,
+        part: Part,
+        payload: Option<Payload>,
+    ) -> goatq_admin::Result<()> {
+        match payload {
+            Some(Payload::Json(JsonPayload { json, subject: None, version: None, id: None, message: None }))
+                if part.framed(&resend.original).is_some() =>
+            {
+                resend.set_json(part, &json).await?
+            }
+            Some(Payload::Json(payload)) => resend.set_with_schema_id(part, self.encode(payload, part).await?),
+            payload => resend.set(part, self.bytes(payload, Some(part)).await?),
+        }
+        Ok(())
     }
 
     /// `part` is `None` for a header's value.
@@ -71,6 +134,7 @@ impl Conversion<'_> {
             (Some(Payload::Binary { base64 }), _) => {
                 BASE64.decode(base64).map_err(|error| refusal(format!("invalid base64: {error}")))?.into()
             }
+            (Some(Payload::Typed { text, r#type }), _) => r#type.parse::<DataType>().map_err(refusal)?.encode(&text)?,
             (Some(Payload::Json(payload)), Some(part)) => {
                 let encoded = self.encode(payload, part).await;
                 encoded.map_err(|error| error.about(format_args!("cannot encode the {part}")))?
@@ -122,4 +186,24 @@ pub(super) async fn produce(call: &Call) -> Result<Response> {
         let index = producer.refused_record(&error);
         blame(error, index)
     }))
+}
+
+/// Reads the original as the user, so a record of any size needs only a small request.
+pub(super) async fn resend(call: &Call) -> Result<Response> {
+    let ResendRequest { from, key, value, headers, remove_headers, partition, keep_timestamp } = call.body()?;
+    let topic = call.parameter("topic")?;
+    let mut resend = call.admin.begin_resend(&from.topic, from.partition, from.offset).await?;
+    if from.timestamp.is_some_and(|timestamp| timestamp != resend.original.timestamp) {
+        let message = format!("offset {} holds another record now; read the topic again", from.offset);
+        return Err(AdminError::new(ErrorKind::Conflict, message).into());
+    }
+    let mut conversion = Conversion { admin: &call.admin, topic, encoders: BTreeMap::new(), encoded_bytes: 0 };
+    for (part, payload) in [(Part::Key, key), (Part::Value, value)] {
+        if let Some(payload) = payload {
+            conversion.replace(&mut resend, part, payload).await?;
+        }
+    }
+    resend.edit_headers(&remove_headers, conversion.headers(headers).await?)?;
+    let timestamp = if keep_timestamp { resend.original.timestamp } else { call.user.node.clock.wall_ms() };
+    json(resend.send(topic, partition, timestamp).await)
 }

@@ -6,7 +6,8 @@ use axum::response::Response;
 use bytes::Bytes;
 use goatq_admin::Admin;
 use goatq_admin::consume::{BatchSizes, ConsumedRecord, Cursor, FetchLimits, Sweep};
-use goatq_admin::filter::{self, Filter, Verdict};
+use goatq_admin::data_type::{DataType, DataTypes, Typed};
+use goatq_admin::filter::{Filter, Verdict};
 use goatq_admin::offsets::Position;
 use goatq_admin::schemas::codec::{Decoded, Decoder, Part};
 use serde::{Deserialize, Serialize};
@@ -45,6 +46,9 @@ struct ReadRequest {
     expression: String,
     limit: Option<usize>,
     decode: bool,
+    key_type: Option<DataType>,
+    value_type: Option<DataType>,
+    guess_types: bool,
 }
 
 /// A [`Cursor`], and the range of a search that has an end.
@@ -161,15 +165,20 @@ struct ShownRecord {
     decoded_key: Option<Decoded>,
     #[serde(skip_serializing_if = "Option::is_none")]
     decoded_value: Option<Decoded>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    typed_key: Option<Typed>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    typed_value: Option<Typed>,
 }
 
 impl ShownRecord {
     fn size(&self) -> usize {
-        let Self { record, decoded_key, decoded_value } = self;
+        let Self { record, decoded_key, decoded_value, typed_key, typed_value } = self;
         let headers = record.headers.iter().flat_map(|(key, value)| [Some(key.as_bytes()), value.as_deref()]);
         let decoded = decoded_key.iter().chain(decoded_value).map(|part| part.json.as_deref().map(str::as_bytes));
+        let typed = typed_key.iter().chain(typed_value).map(|part| part.text.as_deref().map(str::as_bytes));
         let fields = [record.key.as_deref(), record.value.as_deref()].into_iter().chain(headers).chain(decoded);
-        fields.flatten().map(|field| size_of::<Bytes>() + field.len()).sum()
+        fields.chain(typed).flatten().map(|field| size_of::<Bytes>() + field.len()).sum()
     }
 }
 
@@ -250,9 +259,15 @@ impl Page {
         match filter.judge(&record, decoder).await {
             Verdict::NoMatch => {}
             Verdict::Match => {
-                let decoded_key = filter::decode(decoder, &record, Part::Key).await;
-                let decoded_value = filter::decode(decoder, &record, Part::Value).await;
-                let shown = ShownRecord { record, decoded_key, decoded_value };
+                let key = filter.show(&record, Part::Key, decoder).await;
+                let value = filter.show(&record, Part::Value, decoder).await;
+                let shown = ShownRecord {
+                    record,
+                    decoded_key: key.decoded,
+                    decoded_value: value.decoded,
+                    typed_key: key.typed,
+                    typed_value: value.typed,
+                };
                 self.bytes += shown.size();
                 self.records.push(shown);
                 if let Some(range) = &mut self.cursor.range {
@@ -285,7 +300,8 @@ pub(super) async fn search(call: &Call) -> Result<Response> {
 
 async fn scan(call: &Call, mut request: ReadRequest) -> Result<Response> {
     let (admin, topic) = (&call.admin, call.parameter("topic")?);
-    let filter = Filter::new(&request.filter, &request.expression)?;
+    let types = DataTypes { key: request.key_type, value: request.value_type, guesses: request.guess_types };
+    let filter = Filter::new(&request.filter, &request.expression)?.with_types(types);
     let limit = request.limit.unwrap_or(DEFAULT_RECORDS).clamp(1, MAX_RECORDS);
     let mut page = Page::new(match request.cursor.take() {
         Some(cursor) if cursor.topic != topic => return Err(invalid("the cursor belongs to another topic")),

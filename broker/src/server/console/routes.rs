@@ -81,6 +81,7 @@ pub(super) async fn dispatch(method: &str, route: &str, call: &Call) -> Result<R
         }
         ("DELETE", "deleted-topic") => json(admin.purge_topic(topic_id(call)?).await),
         ("POST", "records") => produce::produce(call).await,
+        ("POST", "records/resend") => produce::resend(call).await,
         ("POST", "records/read") => records::read(call).await,
         ("POST", SEARCH_ROUTE) => records::search(call).await,
         ("GET", "subjects") => json(admin.subjects(false).await),

@@ -143,12 +143,20 @@ fn headers(Candidate { record, .. }: &Candidate) -> Result<Value> {
 }
 
 fn content(candidate: &Candidate, part: Part, bytes: &[u8], view: &dyn View, as_text: bool) -> Result<Value> {
+    let data_type = candidate.types.of(part);
+    let typed = data_type.map(|data_type| data_type.decode(bytes)).transpose()?;
+    if let Some(data_type) = data_type
+        && let Some(fields) = data_type.fields(bytes)?
+    {
+        return Ok(if as_text { typed.into() } else { fields });
+    }
     // The whole text is the one that the user sees.
     let view = if as_text { None } else { Some(view) };
     let json = candidate.part(part).map(|encoded| encoded.json(view)).transpose()?;
     let json = json.as_deref();
-    let text = json.or_else(|| str::from_utf8(bytes).ok().filter(|text| !text.starts_with('\0')));
-    let text = text.ok_or_else(|| invalid("it is binary, and names no schema of this cluster's registry"))?;
+    let text = json.or(typed.as_deref()).or_else(|| str::from_utf8(bytes).ok().filter(|text| !text.starts_with('\0')));
+    let text =
+        text.ok_or_else(|| invalid("it is binary, and names no schema of this cluster's registry; name its type"))?;
     check_length(text)?;
     let trimmed = text.trim_start_matches('\u{feff}').trim_start();
     // A key such as 123 stays text, which a filter can compare both with '123' and with 123.

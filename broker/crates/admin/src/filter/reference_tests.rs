@@ -60,7 +60,7 @@ impl Topic {
             let encode =
                 |part: Part| Some((part, Encoded { framed: part.framed(record)?, schema: Ok(self.schema.clone()?) }));
             let encoded = [Part::Key, Part::Value].into_iter().filter_map(encode).collect();
-            match filter.verdict(&Candidate { record, encoded }) {
+            match filter.verdict(&Candidate { record, encoded, types: filter.types }) {
                 Verdict::Match => found.push(position),
                 verdict => assert_eq!(verdict, Verdict::NoMatch, "{expression}"),
             }

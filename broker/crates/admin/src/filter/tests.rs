@@ -169,3 +169,56 @@ fn a_binary_header_is_unchecked_beside_a_number() {
     assert_eq!(judge("", r"@.headers.tries == '\u0000\u0000\u0000\u0004'", &record), Verdict::Match);
     assert_eq!(judge("", "!@.headers.tries", &record), Verdict::NoMatch);
 }
+
+#[test]
+fn text_from_a_shown_record_finds_it() {
+    let json = br#"{"a" :[1,{"b":"M\u00fcller \"x\""}],"c":25}"#;
+    for (text, value, is_found) in [
+        (r#"{   "a": [     1,     {       "b": "Müller \"x\""     }   ],   "c": 25 } "#, &json[..], true),
+        ("  \"c\": 25\n", json, true),
+        (" 5", json, false),
+        ("2 5", json, false),
+        (r#"\"c\":25"#, json, true),
+        ("one two", b"one\r\n\ttwo", true),
+        (r"one\r\n", b"one\r\n\ttwo", true),
+        ("a, b", b"a,b", false),
+        ("00 FF", b"a\0\xff", true),
+        ("41 00", b"a\0\xff", false),
+        ("61", b"a\0\xff", false),
+        ("ff", b"\xff", true),
+        ("20 30", b"a 0", false),
+        ("7b 22 61 22", json, true),
+        (r"a\u{0}\xff", b"a\0\xff", true),
+        ("YQD/", b"a\0\xff", true),
+        ("caf\u{fffd}", b"caf\xe9", true),
+        ("source=web,retry-count=4", b"", true),
+        ("source=4", b"", false),
+    ] {
+        assert_eq!(judge(text, "", &record("k", value)) == Verdict::Match, is_found, "{text}");
+    }
+}
+
+#[test]
+fn filters_read_named_and_guessed_types() {
+    let windowed: DataType = "windowed".parse().unwrap();
+    let key = windowed.encode("ann@2020-01-01T00:00:00Z").ok();
+    let count = ConsumedRecord { key, ..record("", 55_i64.to_be_bytes()) };
+    let named = DataTypes { key: Some(windowed), value: "long".parse().ok(), guesses: false };
+    let judge = |types, text, expression, record: &ConsumedRecord| {
+        Filter::new(text, expression).unwrap().with_types(types).judge(record, &mut None).now_or_never().unwrap()
+    };
+    for types in [named, DataTypes { guesses: true, ..DataTypes::default() }] {
+        for (text, expression, verdict) in [
+            ("ann@2020-01-01T00:00:00Z", "@.value == 55 && @.value > 9", Verdict::Match),
+            ("55", "@.key == 'ann@2020-01-01T00:00:00Z' && @.key.key == 'ann'", Verdict::Match),
+            ("00 37", "@.key.start >= '2020-01' && @.key.start_ms == 1577836800000", Verdict::Match),
+            ("7", "", Verdict::NoMatch),
+            ("", "@.value > 100", Verdict::NoMatch),
+        ] {
+            assert_eq!(judge(types, text, expression, &count), verdict, "{text} {expression}");
+        }
+    }
+    for (text, expression) in [("55", ""), ("", "@.value == 55")] {
+        assert!(matches!(judge(named, text, expression, &record("k", "text")), Verdict::Unchecked(_)));
+    }
+}

@@ -1,25 +1,33 @@
-//! Finds plain text in a record, ignoring case and JSON's escapes.
+//! Finds plain text in a record, ignoring case, the amount of white space and JSON's escapes.
 
 use std::borrow::Cow;
 
 use goatq_schema::View;
-use regex::bytes::{Regex, RegexBuilder};
+use regex::bytes::Regex;
 
-use super::{Candidate, invalid};
+use super::Candidate;
+use super::pasted::{SpelledBytes, json_pattern, text_pattern};
+use crate::consume::ConsumedRecord;
 use crate::schemas::codec::{Encoded, Part};
+use crate::shown::{for_terminal, readable_json, starts_like_json, unescape};
 use crate::{ErrorKind, Result};
 
 /// An envelope often holds JSON in a JSON string, which escapes the escapes.
 const MAX_ESCAPE_LEVELS: usize = 3;
 
 pub(super) struct Text {
-    pattern: Regex,
+    in_text: Regex,
+    in_json: Regex,
     lowercase: String,
+    bytes: Option<SpelledBytes>,
+    /// Whether the text has a character that showing a record may add.
+    has_escapes: bool,
+    is_number: bool,
 }
 
 impl View for Text {
     fn uses_name(&self, name: &str) -> bool {
-        self.lowercase.contains(name) || self.pattern.is_match(name.as_bytes())
+        self.lowercase.contains(name) || self.in_json.is_match(name.as_bytes())
     }
 
     fn lists_members(&self, _field: &str) -> bool {
@@ -28,7 +36,7 @@ impl View for Text {
 
     /// A search for `error` must not find every record that lacks the field `error`.
     fn reads_default(&self, field: &str, json: &str) -> bool {
-        self.pattern.is_match(json.as_bytes()) || !self.pattern.is_match(field_start(field, json).as_bytes())
+        self.in_json.is_match(json.as_bytes()) || !self.in_json.is_match(field_start(field, json).as_bytes())
     }
 }
 
@@ -61,19 +69,35 @@ pub(super) fn field_start(field: &str, json: &str) -> String {
 
 impl Text {
     pub(super) fn new(text: &str) -> Result<Self> {
-        let built = RegexBuilder::new(&regex::escape(text)).case_insensitive(true).build();
-        let pattern = built.map_err(|error| invalid(format!("invalid filter: {error}")))?;
-        Ok(Self { pattern, lowercase: text.to_lowercase() })
+        Ok(Self {
+            in_text: text_pattern(text)?,
+            in_json: json_pattern(text)?,
+            lowercase: text.to_lowercase(),
+            bytes: SpelledBytes::new(text)?,
+            has_escapes: text.contains(['\\', char::REPLACEMENT_CHARACTER]),
+            is_number: text.trim().parse::<f64>().is_ok(),
+        })
     }
 
     /// Fails if the text may be in a part that did not decode.
-    pub(super) fn is_in(&self, Candidate { record, encoded }: &Candidate) -> Result<bool> {
-        let headers = record.raw_headers().flat_map(|(name, value)| [Some(name), value]);
-        let mut fields = [record.key.as_deref(), record.value.as_deref()].into_iter().chain(headers);
-        if fields.any(|field| field.is_some_and(|field| self.is_in_field(field))) {
+    pub(super) fn is_in(&self, Candidate { record, encoded, types }: &Candidate) -> Result<bool> {
+        if self.is_in_headers(record) {
             return Ok(true);
         }
         let mut failure = None;
+        for part in [Part::Key, Part::Value] {
+            let Some(bytes) = part.of(record) else { continue };
+            match types.of(part).map(|data_type| data_type.decode(bytes)) {
+                Some(Ok(text)) if self.is_in_field(text.as_bytes()) => return Ok(true),
+                // The long 55 ends with the byte of the digit 7.
+                Some(Ok(_)) if self.is_number => continue,
+                Some(Err(error)) => failure = failure.or(Some(error.about(part))),
+                _ => {}
+            }
+            if self.is_in_bytes(bytes) {
+                return Ok(true);
+            }
+        }
         for (part, encoded) in encoded {
             match self.is_in_json(encoded) {
                 Ok(true) => return Ok(true),
@@ -99,50 +123,48 @@ impl Text {
                 && self.is_in_field(encoded.json(Some(&WithProtoNames(self)))?.as_bytes())))
     }
 
+    /// Also reads the headers as `consume` prints them: `name=value,name=value`.
+    fn is_in_headers(&self, record: &ConsumedRecord) -> bool {
+        let mut fields = record.raw_headers().flat_map(|(name, value)| [Some(name), value]).flatten();
+        if fields.any(|field| self.is_in_bytes(field)) {
+            return true;
+        }
+        if !self.lowercase.trim_matches('=').contains('=') {
+            return false;
+        }
+        let pairs =
+            record.raw_headers().map(|(name, value)| [name, b"=", &readable_json(value.unwrap_or_default())].concat());
+        self.is_in_field(&pairs.collect::<Vec<_>>().join(&b','))
+    }
+
+    fn is_in_bytes(&self, field: &[u8]) -> bool {
+        self.is_in_field(field) || self.bytes.as_ref().is_some_and(|bytes| bytes.are_in(field))
+    }
+
     fn is_in_field(&self, field: &[u8]) -> bool {
-        let mut field = Cow::Borrowed(field);
-        for _ in 0..MAX_ESCAPE_LEVELS {
-            if self.pattern.is_match(&field) {
-                return true;
-            }
-            if !field.contains(&b'\\') {
-                return false;
-            }
-            field = unescape(&field).into();
-        }
-        self.pattern.is_match(&field)
+        let pattern = if starts_like_json(field) { &self.in_json } else { &self.in_text };
+        is_behind_escapes(pattern, field) || (self.has_escapes && is_in_escaped_form(pattern, field))
     }
 }
 
-/// Replaces each of JSON's escapes by its character. The bytes need not be JSON.
-fn unescape(mut rest: &[u8]) -> Vec<u8> {
-    let mut plain = Vec::with_capacity(rest.len());
-    while let Some(at) = rest.iter().position(|byte| *byte == b'\\') {
-        plain.extend_from_slice(&rest[..at]);
-        rest = &rest[at..];
-        // An escape has two bytes, or six, or twelve for a surrogate pair.
-        let mut escapes = [2, 6, 12].into_iter().filter_map(|length| Some((character(rest.get(..length)?)?, length)));
-        let (character, length) = escapes.next().unwrap_or(('\\', 1));
-        plain.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes());
-        rest = &rest[length..];
+fn is_behind_escapes(pattern: &Regex, field: &[u8]) -> bool {
+    let mut field = Cow::Borrowed(field);
+    for _ in 0..MAX_ESCAPE_LEVELS {
+        if pattern.is_match(&field) {
+            return true;
+        }
+        if !field.contains(&b'\\') {
+            return false;
+        }
+        field = unescape(&field, |_| false).into();
     }
-    plain.extend_from_slice(rest);
-    plain
+    pattern.is_match(&field)
 }
 
-fn character(escape: &[u8]) -> Option<char> {
-    let unit = |digits: &[u8]| u16::from_str_radix(str::from_utf8(digits).ok()?, 16).ok();
-    match escape {
-        [_, byte @ (b'"' | b'\\' | b'/')] => Some(char::from(*byte)),
-        [_, b'b'] => Some('\u{8}'),
-        [_, b'f'] => Some('\u{c}'),
-        [_, b'n'] => Some('\n'),
-        [_, b'r'] => Some('\r'),
-        [_, b't'] => Some('\t'),
-        [_, b'u', _, _, _, _] => char::from_u32(unit(&escape[2..])?.into()),
-        [_, b'u', _, _, _, _, b'\\', b'u', _, _, _, _] => {
-            char::decode_utf16([unit(&escape[2..6])?, unit(&escape[8..])?]).next()?.ok()
-        }
-        _ => None,
-    }
+/// Reads the field as the console, a terminal and JSON output show it.
+fn is_in_escaped_form(pattern: &Regex, field: &[u8]) -> bool {
+    let text = String::from_utf8_lossy(field);
+    pattern.is_match(&readable_json(text.as_bytes()))
+        || pattern.is_match(&for_terminal(field))
+        || serde_json::to_vec(&text).is_ok_and(|json| pattern.is_match(&json))
 }

@@ -39,12 +39,17 @@ impl Part {
         }
     }
 
-    /// Returns the part if it names a schema. Id 0 names none: most 64-bit numbers would seem to have it.
-    pub fn framed(self, record: &ConsumedRecord) -> Option<Framed<'_>> {
-        let name = match self {
+    /// Returns the header that may name the part's schema, in place of a prefix.
+    pub fn schema_header(self) -> &'static str {
+        match self {
             Self::Key => KEY_HEADER,
             Self::Value => VALUE_HEADER,
-        };
+        }
+    }
+
+    /// Returns the part if it names a schema. Id 0 names none: most 64-bit numbers would seem to have it.
+    pub fn framed(self, record: &ConsumedRecord) -> Option<Framed<'_>> {
+        let name = self.schema_header();
         let header = record.headers.iter().rfind(|(key, _)| key == name).and_then(|(_, value)| value.as_deref());
         Framed::read(self.of(record)?, header).filter(|framed| !matches!(framed.id, SchemaId::Number(..=0)))
     }
@@ -123,6 +128,14 @@ impl Encoded<'_> {
         self.schema.as_ref().is_err_and(is_off)
     }
 
+    /// Whether the part may only seem to name a schema, as a large long does.
+    pub(crate) fn is_doubtful(&self) -> bool {
+        match &self.schema {
+            Ok(_) => self.json(None).is_err(),
+            Err(error) => error.kind == ErrorKind::NotFound,
+        }
+    }
+
     pub(crate) fn decode(&self) -> Decoded {
         Decoded::new(Some(self.framed.id), self.json(None))
     }
@@ -165,6 +178,25 @@ impl<'a> Decoder<'a> {
         }
         let schema = self.cache[&key].as_ref().map(|cached| cached.schema.clone()).map_err(Clone::clone);
         Some(Encoded { framed, schema })
+    }
+
+    /// Encodes JSON to take the place of a part, with the same schema, Protobuf message and framing.
+    pub(crate) async fn encode_like(&mut self, record: &ConsumedRecord, part: Part, json: &str) -> Result<Bytes> {
+        let encoded = self.resolve(record, part).await.ok_or_else(|| invalid("the original names no schema"))?;
+        // Bytes that do not decode may only seem to name this schema.
+        encoded.json(None).map_err(|error| error.about("the original does not decode"))?;
+        let old = encoded.framed.payload();
+        let schema = encoded.schema?;
+        let message = if schema.kind() == SchemaType::Protobuf { schema.record_name(&old) } else { None };
+        let new = schema.encode(json, message.as_deref());
+        let new = new.map_err(|error| invalid(format!("schema {}: {error}", encoded.framed.id)))?;
+        let bytes = part.of(record).unwrap_or_default();
+        if let Some(prefix) = bytes.strip_suffix(&*old) {
+            return Ok([prefix, &new].concat().into());
+        }
+        // The header holds Protobuf's message indexes, which begin the payload.
+        let body = old.strip_suffix(bytes).and_then(|indexes| new.strip_prefix(indexes));
+        body.map(Bytes::copy_from_slice).ok_or_else(|| invalid("the original's header has unusual message indexes"))
     }
 
     /// Makes the decoder ask again for the schemas that it could not get.

@@ -16,11 +16,13 @@ use goatq_admin::{Admin, AdminError};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
+use super::data_types::{TypeArgs, likely_flag};
 use super::decode::Decoding;
 use super::format::Format;
 use super::matching::{FilterArgs, Matching, group_obstacle};
 use super::sources::{Selection, Sources};
 use crate::connect::ClientArgs;
+use crate::exit::usage;
 use crate::output::spool::Spool;
 use crate::table::count;
 use crate::{output, parse, signals};
@@ -73,6 +75,8 @@ pub struct Consume {
     /// Decode records to JSON with their schemas: key, value or key,value [default: values, and keys with a schema id]
     #[arg(long, value_name = "PARTS", num_args = 0..=1, require_equals = true, value_delimiter = ',')]
     decode: Option<Vec<Part>>,
+    #[command(flatten)]
+    types: TypeArgs,
 }
 
 struct Printer<'a> {
@@ -101,6 +105,9 @@ enum Printed {
 
 impl Consume {
     pub(super) async fn run(&self, admin: &Admin, args: &ClientArgs) -> anyhow::Result<ExitCode> {
+        if let Some(part) = self.decode.iter().flatten().find(|part| self.types.get().of(**part).is_some()) {
+            return Err(usage(format!("pass either --decode={part} or --{part}-type")));
+        }
         // A member that leaves spares the others the wait for its session's end.
         let stop = if self.join { signals::graceful()? } else { CancellationToken::new() };
         let selection = Selection {
@@ -114,7 +121,7 @@ impl Consume {
             group: self.group.as_deref(),
             joins: self.join,
         };
-        let matching = Matching::new(admin, &self.filter)?;
+        let matching = Matching::new(admin, &self.filter, self.types.get())?;
         let mut sources = Sources::open(admin, selection).await?;
         let may_hint = self.decode.is_none() && io::stdout().is_terminal() && io::stderr().is_terminal();
         let mut printer = Printer {
@@ -230,12 +237,15 @@ impl Printer<'_> {
 
     /// Prints the first `wanted` records that the filter selects. Returns false if standard output is closed.
     async fn print(&mut self, topic: &str, records: &[ConsumedRecord], mut wanted: usize) -> anyhow::Result<bool> {
-        let Consume { format, decode, topics, regex, group, .. } = self.command;
-        if self.may_hint && records.iter().any(|record| Part::Value.framed(record).is_some()) {
-            eprintln!("These values seem to have schemas. Pass --decode to see them as JSON.");
+        let Consume { format, decode, topics, regex, group, types, .. } = self.command;
+        let prints_keys = self.json || format.has_key();
+        if self.may_hint
+            && let Some(hint) = records.iter().find_map(|record| hint(record, *types, prints_keys))
+        {
+            eprintln!("{hint}");
             self.may_hint = false;
         }
-        let new = || Decoding::new(self.admin, topic, decode.as_deref(), self.json || format.has_key());
+        let new = || Decoding::new(self.admin, topic, decode.as_deref(), types.get(), prints_keys);
         let decoding = self.decodings.entry(topic.to_owned()).or_insert_with(new);
         let (spool, terminal) = (&mut self.spool, io::stdout().is_terminal());
         decoding.forget_failures();
@@ -277,4 +287,16 @@ impl Printer<'_> {
         self.obstacle = obstacle.filter(|_| is_whole);
         Ok(is_whole)
     }
+}
+
+/// Names the flags that would make a binary record readable.
+fn hint(record: &ConsumedRecord, types: TypeArgs, prints_keys: bool) -> Option<String> {
+    let is_untyped = |part: &Part| types.get().of(*part).is_none();
+    let parts = prints_keys.then_some(Part::Key).into_iter().chain([Part::Value]).filter(is_untyped);
+    let flags = parts.filter_map(|part| likely_flag(record, part)).collect::<Vec<_>>().join(" ");
+    if is_untyped(&Part::Value) && Part::Value.framed(record).is_some() {
+        let other = if flags.is_empty() { flags } else { format!(" Or try {flags}.") };
+        return Some(format!("These values seem to have schemas. Pass --decode to see them as JSON.{other}"));
+    }
+    (!flags.is_empty()).then(|| format!("These records are binary. To read them, try {flags}."))
 }

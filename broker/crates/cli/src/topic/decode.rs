@@ -1,22 +1,29 @@
-//! `goatq topic consume --decode`.
+//! `goatq topic consume --decode`, `--key-type` and `--value-type`.
 
 use std::io::Write;
 
+use super::data_types::likely_flag;
 use crate::table::{count, escape};
 use goatq_admin::consume::ConsumedRecord;
+use goatq_admin::data_type::{DataTypes, Typed};
 use goatq_admin::schemas::SchemaId;
 use goatq_admin::schemas::codec::{Decoded, Decoder, Part};
 use goatq_admin::{Admin, AdminError, ErrorKind};
 
 /// The decoded parts of one record.
 #[derive(Default)]
-pub(super) struct DecodedParts(Vec<(Part, Decoded)>);
+pub(super) struct DecodedParts {
+    by_schema: Vec<(Part, Decoded)>,
+    by_type: Vec<(Part, Typed)>,
+}
 
 impl DecodedParts {
-    /// Returns the part's JSON, or else its bytes.
+    /// Returns the part's JSON or text, or else its bytes.
     pub(super) fn or_raw<'a>(&'a self, part: Part, record: &'a ConsumedRecord) -> Option<&'a [u8]> {
-        let json = self.0.iter().find(|(found, _)| *found == part).and_then(|(_, decoded)| decoded.json.as_deref());
-        json.map(str::as_bytes).or(part.of(record))
+        let json =
+            self.by_schema.iter().find(|(found, _)| *found == part).and_then(|(_, decoded)| decoded.json.as_deref());
+        let typed = self.by_type.iter().find(|(found, _)| *found == part);
+        json.or_else(|| typed?.1.text.as_deref()).map(str::as_bytes).or(part.of(record))
     }
 
     /// Appends the record as a JSON object, with further fields for each decoded part.
@@ -32,7 +39,7 @@ impl DecodedParts {
         if let Some(topic) = topic {
             write!(out, r#","topic":{}"#, serde_json::to_string(topic)?)?;
         }
-        for (part, Decoded { schema_id, json, error }) in &self.0 {
+        for (part, Decoded { schema_id, json, error }) in &self.by_schema {
             match schema_id {
                 Some(SchemaId::Number(id)) => write!(out, r#","{part}_schema_id":{id}"#)?,
                 Some(SchemaId::Guid(guid)) => write!(out, r#","{part}_schema_id":"{guid}""#)?,
@@ -40,6 +47,13 @@ impl DecodedParts {
             }
             match json {
                 Some(json) => write!(out, r#","{part}_json":{json}"#)?,
+                None => write!(out, r#","{part}_error":{}"#, serde_json::to_string(error)?)?,
+            }
+        }
+        for (part, Typed { data_type, text, error }) in &self.by_type {
+            write!(out, r#","{part}_type":"{data_type}""#)?;
+            match text {
+                Some(text) => write!(out, r#","{part}_text":{}"#, serde_json::to_string(text)?)?,
                 None => write!(out, r#","{part}_error":{}"#, serde_json::to_string(error)?)?,
             }
         }
@@ -55,19 +69,27 @@ pub(super) struct Decoding<'a> {
     required: Vec<Part>,
     /// This part is decoded if it names a schema.
     optional: Option<Part>,
+    /// A part with a type has no schema.
+    types: DataTypes,
     failed_records: usize,
     was_denied: bool,
 }
 
 impl<'a> Decoding<'a> {
     /// `parts` is the flag's value. Many topics have schemas for their values only, so the default tolerates other keys.
-    pub(super) fn new(admin: &'a Admin, topic: &str, parts: Option<&[Part]>, prints_keys: bool) -> Self {
+    pub(super) fn new(
+        admin: &'a Admin,
+        topic: &str,
+        parts: Option<&[Part]>,
+        types: DataTypes,
+        prints_keys: bool,
+    ) -> Self {
         let (required, optional) = match parts {
             None => (Vec::new(), None),
             Some([]) => (vec![Part::Value], prints_keys.then_some(Part::Key)),
             Some(parts) => (parts.to_vec(), None),
         };
-        Self { decoder: Decoder::new(admin, topic), required, optional, failed_records: 0, was_denied: false }
+        Self { decoder: Decoder::new(admin, topic), required, optional, types, failed_records: 0, was_denied: false }
     }
 
     /// Call this between fetches, because a missing schema may have arrived since.
@@ -77,22 +99,31 @@ impl<'a> Decoding<'a> {
 
     /// Fails if the registry is off or unreachable, because the record may be sound.
     pub(super) async fn decode(&mut self, record: &ConsumedRecord) -> Result<DecodedParts, AdminError> {
-        let (mut parts, mut failed) = (Vec::new(), false);
+        let mut parts = DecodedParts::default();
+        let mut failed = false;
         for part in [Part::Key, Part::Value] {
-            let Some(decoded) = self.decode_part(record, part).await else { continue };
-            if let Some(error) = &decoded.error {
-                if decoded.lacks_registry() || error.is_transient() {
-                    return Err(error.clone());
+            let mut error = None;
+            if let Some((data_type, bytes)) = self.types.of(part).zip(part.of(record)) {
+                let typed = Typed::new(data_type, bytes);
+                error.clone_from(&typed.error);
+                parts.by_type.push((part, typed));
+            } else if let Some(decoded) = self.decode_part(record, part).await {
+                error.clone_from(&decoded.error);
+                if let Some(error) = error.take_if(|error| decoded.lacks_registry() || error.is_transient()) {
+                    return Err(error);
                 }
+                parts.by_schema.push((part, decoded));
+            }
+            if let Some(error) = error {
+                let hint = likely_flag(record, part).map(|flag| format!("; it may need {flag}")).unwrap_or_default();
                 let ConsumedRecord { partition, offset, .. } = record;
-                eprintln!("goatq: partition {partition}, offset {offset}, {part}: {}", escape(&error.message));
+                eprintln!("goatq: partition {partition}, offset {offset}, {part}: {}{hint}", escape(&error.message));
                 self.was_denied |= error.kind == ErrorKind::Denied;
                 failed = true;
             }
-            parts.push((part, decoded));
         }
         self.failed_records += usize::from(failed);
-        Ok(DecodedParts(parts))
+        Ok(parts)
     }
 
     async fn decode_part(&mut self, record: &ConsumedRecord, part: Part) -> Option<Decoded> {

@@ -2,15 +2,16 @@
 //!
 //! With `--encode`, `produce` writes `value_json` in place of the encoded bytes. Otherwise it writes those bytes, and
 //! would lose an edit of `value_json`. Nothing shows which of two fields that disagree was edited, so it refuses them.
+//! `--value-type` and `value_text` work alike.
 
 use std::collections::BTreeMap;
 
-use anyhow::{bail, ensure};
+use anyhow::{Context, bail, ensure};
 use goatq_admin::Admin;
 use goatq_admin::consume::ConsumedRecord;
+use goatq_admin::data_type::{DataType, DataTypes};
 use goatq_admin::produce::NewRecord;
 use goatq_admin::schemas::codec::{Decoded, Decoder, Part};
-use goatq_schema::framing::{KEY_HEADER, VALUE_HEADER};
 use serde_json::value::RawValue;
 use serde_json::{Map, Number, Value};
 
@@ -20,13 +21,14 @@ pub(super) struct EditCheck<'a> {
     decoder: Decoder<'a>,
     /// The parts that the command encodes.
     encoded: Vec<Part>,
+    types: DataTypes,
     /// The parts that have had their warning.
     unchecked: Vec<Part>,
 }
 
 impl<'a> EditCheck<'a> {
-    pub(super) fn new(admin: &'a Admin, topic: &str, encoded: Vec<Part>) -> Self {
-        Self { decoder: Decoder::new(admin, topic), encoded, unchecked: Vec::new() }
+    pub(super) fn new(admin: &'a Admin, topic: &str, encoded: Vec<Part>, types: DataTypes) -> Self {
+        Self { decoder: Decoder::new(admin, topic), encoded, types, unchecked: Vec::new() }
     }
 
     /// `fields` are those that `consume --decode` has added to the record in `line`.
@@ -42,6 +44,7 @@ impl<'a> EditCheck<'a> {
         let (key, value, headers) = (new.key.clone(), new.value.clone(), new.headers.clone());
         let record = ConsumedRecord { partition: 0, offset: 0, timestamp: 0, key, value, headers };
         for part in [Part::Key, Part::Value] {
+            self.apply_text(new, part, fields)?;
             let id = fields.get(&format!("{part}_schema_id")).filter(|id| !id.is_null());
             let was_decoded = id.is_some() && !fields.contains_key(&format!("{part}_error"));
             // `jq '{value, value_json}'` makes a null of a missing field.
@@ -68,6 +71,25 @@ impl<'a> EditCheck<'a> {
             if let Some(json) = json {
                 self.check_json(&record, part, json, was_decoded).await?;
             }
+        }
+        Ok(())
+    }
+
+    /// Puts the part's text in its place if the command has a type for it. Otherwise the two must agree.
+    fn apply_text(&self, new: &mut NewRecord, part: Part, fields: &Map<String, Value>) -> anyhow::Result<()> {
+        let field = |name: &str| fields.get(&format!("{part}_{name}")).filter(|field| !field.is_null());
+        // A null part stays null: the user has made a tombstone of the record.
+        let Some((text, bytes)) = field("text").zip(new.part_mut(part).as_mut()) else { return Ok(()) };
+        let text = text.as_str().map_or_else(|| text.to_string(), str::to_owned);
+        let named = field("type").map(|name| serde_json::from_value::<DataType>(name.clone())).transpose()?;
+        let data_type = named.or(self.types.of(part));
+        let data_type = data_type.with_context(|| format!("the line has {part}_text, but no {part}_type"))?;
+        let original = data_type.decode(bytes);
+        let original = original.with_context(|| format!("to write a {part} of another type, delete {part}_text"))?;
+        if self.types.of(part).is_some() {
+            *bytes = text.into();
+        } else if original != text {
+            bail!("{part}_text differs from {part}; delete {part}_text, or write it with --{part}-type {data_type}");
         }
         Ok(())
     }
@@ -142,10 +164,9 @@ fn is_encoded(record: &ConsumedRecord, part: Part) -> bool {
 fn take_json(record: &mut NewRecord, part: Part, line: &[u8]) -> anyhow::Result<()> {
     let fields: BTreeMap<String, &RawValue> = serde_json::from_slice(line)?;
     let json = fields.get(&format!("{part}_json")).map(|json| json.get().to_owned().into());
-    *(if part == Part::Key { &mut record.key } else { &mut record.value }) = json;
+    *record.part_mut(part) = json;
     // The header would hide the schema id that the encoder writes.
-    let header = if part == Part::Key { KEY_HEADER } else { VALUE_HEADER };
-    record.headers.retain(|(name, _)| name != header);
+    record.headers.retain(|(name, _)| name != part.schema_header());
     Ok(())
 }
 

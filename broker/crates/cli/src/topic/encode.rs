@@ -1,15 +1,20 @@
-//! `goatq topic produce --encode`.
+//! `goatq topic produce --encode`, `--key-type` and `--value-type`.
 
 use anyhow::Context;
 use bytes::Bytes;
 use clap::Args;
 
+use super::data_types::TypeArgs;
+use crate::exit::usage;
 use crate::schema::{subject_name, version_number};
 use goatq_admin::Admin;
+use goatq_admin::data_type::DataType;
 use goatq_admin::schemas::codec::{Encoder, Part};
 
 #[derive(Debug, Clone, Args)]
 pub(super) struct EncodeArgs {
+    #[command(flatten)]
+    pub(super) types: TypeArgs,
     /// Read JSON and encode it with a schema: value, key or key,value [default: value]
     #[arg(long, value_name = "PARTS", num_args = 0..=1, require_equals = true, value_delimiter = ',')]
     #[arg(default_missing_value = "value", help_heading = HEADING)]
@@ -49,8 +54,12 @@ impl EncodeArgs {
             Part::Key => (&self.key_subject, self.key_schema_version, self.key_schema_id, &self.key_message),
             Part::Value => (&self.subject, self.schema_version, self.schema_id, &self.message),
         };
-        let mut encoding = Encoding { part, encoder: None, message: message.clone() };
+        let mut encoding =
+            Encoding { part, data_type: self.types.get().of(part), encoder: None, message: message.clone() };
         if self.encode.contains(&part) || subject.is_some() || version.is_some() || id.is_some() || message.is_some() {
+            if encoding.data_type.is_some() {
+                return Err(usage(format!("encode {part}s either with a schema or with --{part}-type")));
+            }
             let subject = subject.clone().unwrap_or_else(|| part.subject(topic));
             let encoder = Encoder::fetch(admin, subject, version, id).await;
             encoding.encoder = Some(encoder.with_context(|| format!("cannot get the schema for {part}s"))?);
@@ -62,6 +71,7 @@ impl EncodeArgs {
 /// What happens to the keys, or to the values.
 pub(super) struct Encoding {
     part: Part,
+    data_type: Option<DataType>,
     encoder: Option<Encoder>,
     message: Option<String>,
 }
@@ -71,11 +81,20 @@ impl Encoding {
         self.encoder.is_some()
     }
 
+    /// Whether empty input stands for no value at all, as with JSON or numbers.
+    pub(super) fn needs_text(&self) -> bool {
+        self.is_on() || self.data_type.is_some_and(|data_type| data_type.encode("").is_err())
+    }
+
     /// Null stays null.
     pub(super) fn apply(&self, input: Option<Bytes>) -> anyhow::Result<Option<Bytes>> {
-        let (Some(encoder), Some(bytes)) = (&self.encoder, &input) else { return Ok(input) };
-        let json = str::from_utf8(bytes).with_context(|| format!("the {} is not UTF-8", self.part))?;
-        let encoded = encoder.encode(json, self.message.as_deref());
+        let Some(bytes) = &input else { return Ok(None) };
+        let text = || str::from_utf8(bytes).with_context(|| format!("the {} is not UTF-8", self.part));
+        let encoded = match (&self.encoder, self.data_type) {
+            (Some(encoder), _) => encoder.encode(text()?, self.message.as_deref()),
+            (None, Some(data_type)) => data_type.encode(text()?),
+            (None, None) => return Ok(input),
+        };
         encoded.map(Some).with_context(|| format!("cannot encode the {}", self.part))
     }
 }

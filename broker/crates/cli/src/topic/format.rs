@@ -4,9 +4,9 @@ use std::io::{self, IsTerminal};
 
 use goatq_admin::consume::ConsumedRecord;
 use goatq_admin::schemas::codec::Part;
+use goatq_admin::shown::for_terminal;
 
 use super::decode::DecodedParts;
-use crate::table::escape;
 
 #[derive(Debug, Clone)]
 pub(crate) struct Format(Vec<Piece>);
@@ -68,9 +68,7 @@ impl Format {
         out: &mut Vec<u8>,
     ) {
         let data = |bytes: Option<&[u8]>, out: &mut Vec<u8>| match bytes.unwrap_or_default() {
-            bytes if terminal => bytes.utf8_chunks().for_each(|chunk| {
-                out.extend(escape(chunk.valid()).bytes().chain(chunk.invalid().escape_ascii()));
-            }),
+            bytes if terminal => out.extend(for_terminal(bytes)),
             bytes => out.extend_from_slice(bytes),
         };
         for piece in &self.0 {

@@ -10,9 +10,19 @@ use serde_json::{Map, Value};
 
 /// What `consume` and `queue receive` print besides the record itself.
 const IGNORED_FIELDS: [&str; 3] = ["topic", "offset", "delivery_count"];
-/// What `consume --decode` adds.
-const DECODED_FIELDS: [&str; 6] =
-    ["key_schema_id", "key_json", "key_error", "value_schema_id", "value_json", "value_error"];
+/// What `consume --decode`, `--key-type` and `--value-type` add.
+const DECODED_FIELDS: [&str; 10] = [
+    "key_schema_id",
+    "key_json",
+    "key_error",
+    "value_schema_id",
+    "value_json",
+    "value_error",
+    "key_type",
+    "key_text",
+    "value_type",
+    "value_text",
+];
 
 #[derive(Deserialize)]
 #[serde(untagged, deny_unknown_fields, expecting = r#"a key or value must be null, a string or {"base64": "..."}"#)]

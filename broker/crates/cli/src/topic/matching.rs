@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use clap::Args;
 use goatq_admin::consume::ConsumedRecord;
+use goatq_admin::data_type::DataTypes;
 use goatq_admin::filter::{Filter, Verdict};
 use goatq_admin::schemas::codec::Decoder;
 use goatq_admin::{Admin, AdminError, ErrorKind};
@@ -18,7 +19,7 @@ const RECORDS_PER_YIELD: usize = 100;
 
 #[derive(Debug, Args)]
 pub(super) struct FilterArgs {
-    /// Print only records that have this text in their key, value or headers. Ignores case and JSON's escapes.
+    /// Print only records that have this text in their key, value or headers. Ignores case, spacing and escapes.
     #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
     contains: Option<String>,
     /// Print only records that satisfy this JSONPath filter, such as "@.value.total > 10 && @.headers.source == 'web'".
@@ -39,9 +40,13 @@ pub(super) struct Matching<'a> {
 }
 
 impl<'a> Matching<'a> {
-    pub(super) fn new(admin: &'a Admin, FilterArgs { contains, expression }: &FilterArgs) -> anyhow::Result<Self> {
+    pub(super) fn new(
+        admin: &'a Admin,
+        FilterArgs { contains, expression }: &FilterArgs,
+        types: DataTypes,
+    ) -> anyhow::Result<Self> {
         let filter = Filter::new(contains.as_deref().unwrap_or_default(), expression.as_deref().unwrap_or_default());
-        let filter = filter.map_err(|error| usage(error.message))?;
+        let filter = filter.map_err(|error| usage(error.message))?.with_types(types);
         Ok(Self {
             admin,
             filter,

@@ -102,7 +102,7 @@ fn compression(text: &str) -> Result<Compression, &'static str> {
 }
 
 /// Also accepts `KEY:VALUE`, as other tools do.
-fn header(text: &str) -> Result<(String, String), String> {
+pub(super) fn header(text: &str) -> Result<(String, String), String> {
     parse::key_value(text).or_else(|_| parse::key_value(&text.replacen(':', "=", 1)))
 }
 
@@ -133,7 +133,7 @@ impl Input {
         let key = self.schemas.encoding(admin, topic, Part::Key).await?;
         let value = self.schemas.encoding(admin, topic, Part::Value).await?;
         let encoded = [key.is_on().then_some(Part::Key), value.is_on().then_some(Part::Value)];
-        let edits = EditCheck::new(admin, topic, encoded.into_iter().flatten().collect());
+        let edits = EditCheck::new(admin, topic, encoded.into_iter().flatten().collect(), self.schemas.types.get());
         let mut encodings = Encodings { key, value, edits };
         let (mut producer, mut total) = (admin.producer(topic, auto_create).await?, 0);
         producer.compression = self.compression;
@@ -196,8 +196,7 @@ impl Input {
     /// Converts the lines up to the first invalid one.
     async fn chunk(&self, lines: &[Bytes], first_number: usize, encodings: &mut Encodings<'_>) -> Chunk {
         let (mut chunk, now) = (Chunk::default(), SystemClock::new().wall_ms());
-        // A blank line is no JSON value.
-        let skips_blank_lines = self.from_json || encodings.value.is_on() && !self.tombstone;
+        let skips_blank_lines = self.from_json || encodings.value.needs_text() && !self.tombstone;
         for (line, number) in lines.iter().zip(first_number..) {
             if skips_blank_lines && line.trim_ascii().is_empty() {
                 continue;

@@ -1,0 +1,116 @@
+//! Sends a stored record again. What the user does not change keeps its bytes, because it never passes through text.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use bytes::Bytes;
+use goatq_config::queue::headers::MESSAGE_ID;
+use serde::Serialize;
+
+use crate::consume::{ConsumedRecord, FetchLimits};
+use crate::offsets::Position;
+use crate::produce::{NewRecord, Produced};
+use crate::schemas::codec::{Decoder, Part};
+use crate::{Admin, AdminError, ErrorKind, Result, single};
+
+/// How long a fetch waits for a record that the broker must load from remote storage.
+const LOAD_WAIT: Duration = Duration::from_secs(2);
+
+/// A stored record, and the copy to send.
+pub struct Resend<'a> {
+    admin: &'a Admin,
+    topic: &'a str,
+    pub original: ConsumedRecord,
+    copy: NewRecord,
+}
+
+#[derive(Debug, Serialize)]
+pub struct Resent {
+    #[serde(flatten)]
+    pub produced: Produced,
+    pub warning: Option<String>,
+}
+
+impl Admin {
+    /// Reads the record at exactly this offset, and makes a copy of it.
+    pub async fn begin_resend<'a>(&'a self, topic: &'a str, partition: i32, offset: i64) -> Result<Resend<'a>> {
+        let original = self.record_at(topic, partition, offset).await?;
+        let ConsumedRecord { timestamp, key, value, headers, .. } = original.clone();
+        Ok(Resend { admin: self, topic, original, copy: NewRecord { partition: None, timestamp, key, value, headers } })
+    }
+
+    async fn record_at(&self, topic: &str, partition: i32, offset: i64) -> Result<ConsumedRecord> {
+        let mut cursor = self.seek(topic, &[partition], Position::Offset(offset), false).await?;
+        let mut backoff = self.backoff();
+        while cursor.next.get(&partition) == Some(&offset) && !cursor.at_end() {
+            // The broker waits only for a cursor without known ends.
+            cursor.end.clear();
+            let limits = FetchLimits { max_records: 1, max_bytes: 1, wait: LOAD_WAIT };
+            if let Some(record) = self.fetch(&mut cursor, limits).await?.pop_if(|record| record.offset == offset) {
+                return Ok(record);
+            }
+            let message = format!("the leader of {topic}-{partition} has not loaded offset {offset} yet; try again");
+            backoff.after(AdminError::new(ErrorKind::Unreachable, message)).await?;
+        }
+        let message = format!(
+            "{topic}-{partition} has no record at offset {offset}; retention or compaction may have removed it"
+        );
+        Err(AdminError::new(ErrorKind::NotFound, message))
+    }
+}
+
+impl Resend<'_> {
+    pub fn set(&mut self, part: Part, bytes: Option<Bytes>) {
+        *self.copy.part_mut(part) = bytes;
+    }
+
+    /// Sets a part that starts with a schema id, and drops the header that would hide this id.
+    pub fn set_with_schema_id(&mut self, part: Part, bytes: Bytes) {
+        self.copy.headers.retain(|(name, _)| name != part.schema_header());
+        self.set(part, Some(bytes));
+    }
+
+    /// Encodes JSON with the schema and the Protobuf message of the original part.
+    pub async fn set_json(&mut self, part: Part, json: &str) -> Result<()> {
+        let bytes = Decoder::new(self.admin, self.topic).encode_like(&self.original, part, json).await;
+        self.set(part, Some(bytes.map_err(|error| error.about(format_args!("cannot encode the {part}")))?));
+        Ok(())
+    }
+
+    /// The `added` headers come last, and replace those of the same names.
+    pub fn edit_headers(&mut self, removed: &[String], added: Vec<(String, Option<Bytes>)>) -> Result<()> {
+        let mut kept: BTreeSet<&str> = BTreeSet::new();
+        kept.extend(self.original.headers.iter().map(|(name, _)| name.as_str()));
+        if let Some(name) = removed.iter().find(|name| !kept.contains(name.as_str())) {
+            return Err(AdminError::new(ErrorKind::Invalid, format!("the record has no header {name} to remove")));
+        }
+        for name in removed.iter().chain(added.iter().map(|(name, _)| name)) {
+            kept.remove(name.as_str());
+        }
+        self.copy.headers.retain(|(name, _)| kept.contains(name.as_str()));
+        self.copy.headers.extend(added);
+        Ok(())
+    }
+
+    /// Without `partition`, a copy with the same topic and key follows the original, whatever partitioner placed that.
+    pub async fn send(self, topic: &str, partition: Option<i32>, timestamp: i64) -> Result<Resent> {
+        let Self { admin, original, copy, .. } = self;
+        // Reading has replaced the invalid bytes of such a name.
+        if let Some((name, _)) = copy.headers.iter().find(|(name, _)| name.contains(char::REPLACEMENT_CHARACTER)) {
+            let message = format!("the header name {name} is not UTF-8, so it cannot be copied; remove that header");
+            return Err(AdminError::new(ErrorKind::Invalid, message));
+        }
+        let stays = topic == self.topic && copy.key == original.key;
+        let copy = NewRecord { partition: partition.or(stays.then_some(original.partition)), timestamp, ..copy };
+        let id = copy.headers.iter().rfind(|(name, _)| name == MESSAGE_ID);
+        let warning = id.is_some_and(|id| original.headers.contains(id)).then(|| {
+            format!(
+                "a partition that has recently had this {MESSAGE_ID} drops the copy; remove that header to prevent it"
+            )
+        });
+        let mut producer = admin.producer(topic, false).await?;
+        // The original may have fitted its topic only because its producer compressed it.
+        producer.compresses = true;
+        Ok(Resent { produced: single(producer.send(&[copy]).await?)?, warning })
+    }
+}

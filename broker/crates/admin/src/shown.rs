@@ -1,0 +1,94 @@
+//! The forms in which people see a record's bytes. A search must find each of them.
+//!
+//! The console's `payload.ts` has the same rules for hex and for JSON's escapes.
+
+use std::borrow::Cow;
+
+/// Whether the bytes are UTF-8 without control characters other than tabs and line ends.
+pub fn is_text(bytes: &[u8]) -> bool {
+    str::from_utf8(bytes).is_ok_and(|text| text.chars().all(|it| !it.is_control() || "\t\r\n".contains(it)))
+}
+
+pub(crate) fn starts_like_json(bytes: &[u8]) -> bool {
+    let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
+    matches!(bytes.trim_ascii_start(), [b'{' | b'[' | b'"', ..])
+}
+
+pub(crate) fn to_hex(bytes: &[u8]) -> String {
+    let digit = |value: u8| char::from(b"0123456789abcdef"[usize::from(value)]);
+    bytes.iter().flat_map(|byte| [' ', digit(byte >> 4), digit(byte & 0xf)]).skip(1).collect()
+}
+
+/// Reads two digits per byte, with any white space between the bytes.
+pub(crate) fn from_hex(text: &str) -> Option<Vec<u8>> {
+    let digit = |byte: &u8| char::from(*byte).to_digit(16).map(|digit| digit as u8);
+    let pairs = text.split_whitespace().flat_map(|word| word.as_bytes().chunks(2));
+    pairs.map(|pair| Some(digit(&pair[0])? << 4 | digit(pair.get(1)?)?)).collect()
+}
+
+/// Escapes the characters that would control a terminal or reorder its line.
+pub fn escape(text: &str) -> String {
+    let mut escaped = String::with_capacity(text.len());
+    for character in text.chars() {
+        if character.is_control() || matches!(character, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}') {
+            escaped.extend(character.escape_default());
+        } else {
+            escaped.push(character);
+        }
+    }
+    escaped
+}
+
+pub fn for_terminal(bytes: &[u8]) -> Vec<u8> {
+    let mut shown = Vec::with_capacity(bytes.len());
+    for chunk in readable_json(bytes).utf8_chunks() {
+        shown.extend(escape(chunk.valid()).bytes().chain(chunk.invalid().escape_ascii()));
+    }
+    shown
+}
+
+/// Replaces an escape such as `\u00fc` in JSON, unless JSON needs it or its character is invisible.
+pub(crate) fn readable_json(bytes: &[u8]) -> Cow<'_, [u8]> {
+    if !starts_like_json(bytes) || !bytes.contains(&b'\\') {
+        return bytes.into();
+    }
+    let is_invisible = |it| matches!(it, '\u{a0}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202f}' | '\u{2060}'..='\u{206f}' | '\u{feff}');
+    unescape(bytes, |it| it.is_control() || "\"\\/".contains(it) || is_invisible(it)).into()
+}
+
+/// Replaces each of JSON's escapes by its character, unless that `stays_escaped`. The bytes need not be JSON.
+pub(crate) fn unescape(mut rest: &[u8], stays_escaped: impl Fn(char) -> bool) -> Vec<u8> {
+    let mut plain = Vec::with_capacity(rest.len());
+    while let Some(at) = rest.iter().position(|byte| *byte == b'\\') {
+        plain.extend_from_slice(&rest[..at]);
+        rest = &rest[at..];
+        // An escape has two bytes, or six, or twelve for a surrogate pair.
+        let mut escapes = [2, 6, 12].into_iter().filter_map(|length| Some((character(rest.get(..length)?)?, length)));
+        let (character, length) = escapes.next().unwrap_or(('\\', 1));
+        if stays_escaped(character) {
+            plain.extend_from_slice(&rest[..length]);
+        } else {
+            plain.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes());
+        }
+        rest = &rest[length..];
+    }
+    plain.extend_from_slice(rest);
+    plain
+}
+
+fn character(escape: &[u8]) -> Option<char> {
+    let unit = |digits: &[u8]| u16::from_str_radix(str::from_utf8(digits).ok()?, 16).ok();
+    match escape {
+        [_, byte @ (b'"' | b'\\' | b'/')] => Some(char::from(*byte)),
+        [_, b'b'] => Some('\u{8}'),
+        [_, b'f'] => Some('\u{c}'),
+        [_, b'n'] => Some('\n'),
+        [_, b'r'] => Some('\r'),
+        [_, b't'] => Some('\t'),
+        [_, b'u', _, _, _, _] => char::from_u32(unit(&escape[2..])?.into()),
+        [_, b'u', _, _, _, _, b'\\', b'u', _, _, _, _] => {
+            char::decode_utf16([unit(&escape[2..6])?, unit(&escape[8..])?]).next()?.ok()
+        }
+        _ => None,
+    }
+}
