@@ -11,7 +11,7 @@ use super::options::{Cloud, Options, merge};
 use super::settings::Secrets;
 use super::*;
 
-fn batch(base_offset: i64, value_bytes: usize) -> Bytes {
+pub(super) fn batch(base_offset: i64, value_bytes: usize) -> Bytes {
     let mut builder = BatchBuilder::new(BatchOptions { base_offset, ..BatchOptions::default() });
     let value = vec![base_offset as u8; value_bytes];
     builder.push(NewRecord { timestamp: base_offset * 10, value: Some(&value), ..NewRecord::default() }).unwrap();
@@ -26,7 +26,7 @@ fn state() -> SegmentState {
     }
 }
 
-async fn upload(bucket: &Bucket, key: &Key, batches: &[Bytes]) -> Result<SegmentSummary> {
+pub(super) async fn upload(bucket: &Bucket, key: &Key, batches: &[Bytes]) -> Result<SegmentSummary> {
     let mut writer = SegmentWriter::new(bucket, key.clone()).with_depth(3);
     for batch in batches {
         writer.append(batch.clone()).await?;

@@ -17,8 +17,10 @@ use tokio::time::{Instant, sleep, timeout};
 const CHUNK_BYTES: usize = 64 << 10;
 /// What Linux lets a socket buffer by default. These bytes leave unobserved.
 const MAX_BUFFERED_BYTES: usize = 4 << 20;
-/// The pauses before the further attempts of an upload that has outlasted the retry period.
+/// The pauses before the further attempts of a request that has outlasted the retry period.
 const LATE_BACKOFFS: [Duration; 3] = [Duration::from_millis(100), Duration::from_millis(500), Duration::from_secs(2)];
+/// A store that leaves this many attempts unanswered is down.
+const MAX_SILENT_ATTEMPTS: usize = 3;
 
 type Result<T> = std::result::Result<T, HttpError>;
 
@@ -42,42 +44,46 @@ impl HttpService for TransferClient {
         'a: 'f,
         Self: 'f,
     {
-        Box::pin(async move {
-            let response = if request.method() == Method::PUT && request.body().content_length() > CHUNK_BYTES {
-                self.upload(request).await?
-            } else {
-                let is_repeated = ![Method::POST, Method::DELETE].contains(request.method());
-                let result = timeout(self.timeout, self.client.call(request)).await;
-                let result = result.unwrap_or_else(|_| Err(stalled(self.timeout)));
-                if is_repeated { result? } else { result.map_err(repeatable)? }
-            };
-            Ok(response.map(|body| download(body, self.timeout)))
-        })
+        Box::pin(async move { Ok(self.send(request).await?.map(|body| download(body, self.timeout))) })
     }
 }
 
 impl TransferClient {
-    /// On a slow link, one attempt uses up the retry period. A busy store or a lost connection would then fail a part,
-    /// and with it the whole segment, so this repeats such an attempt.
-    async fn upload(&self, request: HttpRequest) -> Result<HttpResponse> {
+    /// One attempt uses up the retry period if the link is slow, or if it gets no response. `object_store` would then
+    /// give up at the first failure, so this repeats such an attempt.
+    async fn send(&self, request: HttpRequest) -> Result<HttpResponse> {
         let started = Instant::now();
-        for backoff in LATE_BACKOFFS {
-            let result = self.upload_once(request.clone()).await;
+        let mut backoffs = LATE_BACKOFFS.into_iter();
+        let mut silent_attempts = 0;
+        loop {
+            let result = self.attempt(request.clone()).await;
             let is_transient = match &result {
                 Ok(response) => {
                     response.status().is_server_error() || response.status() == StatusCode::TOO_MANY_REQUESTS
                 }
-                Err(error) => error.kind() == HttpErrorKind::Request,
+                Err(error) if error.kind() == HttpErrorKind::Timeout => {
+                    silent_attempts += 1;
+                    silent_attempts < MAX_SILENT_ATTEMPTS
+                }
+                Err(error) => matches!(error.kind(), HttpErrorKind::Request | HttpErrorKind::Interrupted),
             };
-            if !is_transient || self.retry.is_zero() || started.elapsed() < self.retry {
-                return result;
+            let is_late = !self.retry.is_zero() && started.elapsed() >= self.retry;
+            match backoffs.next() {
+                Some(backoff) if is_transient && is_late => sleep(backoff).await,
+                _ if [Method::POST, Method::DELETE].contains(request.method()) => return result.map_err(repeatable),
+                _ => return result,
             }
-            sleep(backoff).await;
         }
-        self.upload_once(request).await
     }
 
-    async fn upload_once(&self, request: HttpRequest) -> Result<HttpResponse> {
+    async fn attempt(&self, request: HttpRequest) -> Result<HttpResponse> {
+        if request.method() == Method::PUT && request.body().content_length() > CHUNK_BYTES {
+            return self.upload(request).await;
+        }
+        timeout(self.timeout, self.client.call(request)).await.unwrap_or_else(|_| Err(stalled(self.timeout)))
+    }
+
+    async fn upload(&self, request: HttpRequest) -> Result<HttpResponse> {
         let (head, body) = request.into_parts();
         let (progress, mut taken_bytes) = watch::channel(0);
         let chunks = body.into_data_stream().map_ok(|bytes| {

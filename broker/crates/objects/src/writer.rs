@@ -169,7 +169,11 @@ impl SegmentWriter {
         let (bucket, key) = (&self.bucket, &self.key);
         if let Some(upload) = &mut self.upload {
             // A directory syncs the whole file now.
-            bucket.transfer(key, PART_BYTES, upload.complete()).await?;
+            match bucket.transfer(key, PART_BYTES, upload.complete()).await {
+                // `NoSuchUpload`: an attempt whose response was lost may have completed it. The footer will tell.
+                Ok(_) | Err(ObjectError::NotFound { .. }) => {}
+                Err(error) => return Err(error),
+            }
         } else {
             bucket.transfer(key, part.content_length(), bucket.store.put(key, part)).await?;
         }

@@ -6,7 +6,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::sleep;
 
-use crate::{Bucket, Key, StoreSettings};
+use crate::tests::{batch, upload};
+use crate::{Bucket, Key, PART_BYTES, StoreSettings};
 
 const STEP: Duration = Duration::from_millis(100);
 const OBJECT: &str = "etag: \"1\"\r\nlast-modified: Thu, 01 Jan 2026 00:00:00 GMT\r\nconnection: close";
@@ -32,12 +33,16 @@ async fn store_with_retry(timeout: &str, retry: Duration) -> (TcpListener, Bucke
 
 /// Accepts a request and reads its head.
 async fn accept(listener: &TcpListener) -> TcpStream {
+    accept_with_head(listener).await.0
+}
+
+async fn accept_with_head(listener: &TcpListener) -> (TcpStream, String) {
     let (mut stream, _) = listener.accept().await.unwrap();
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
         head.push(stream.read_u8().await.unwrap());
     }
-    stream
+    (stream, String::from_utf8(head).unwrap())
 }
 
 async fn begin_range(listener: &TcpListener, first: u8) -> TcpStream {
@@ -108,4 +113,52 @@ async fn a_deletion_is_repeated_after_a_reset_and_after_silence() {
     });
     bucket.delete(&key).await.unwrap();
     server.await.unwrap();
+}
+
+#[tokio::test]
+async fn an_unanswered_request_is_repeated_even_after_the_retry_period() {
+    let (listener, bucket, key) = store("1s").await;
+    let server = tokio::spawn(async move {
+        let _silent = accept(&listener).await;
+        let mut stream = accept(&listener).await;
+        stream.read_u8().await.unwrap();
+        stream.write_all(format!("HTTP/1.1 200 \r\n{OBJECT}\r\n\r\n").as_bytes()).await.unwrap();
+    });
+    bucket.put(&key, vec![0].into()).await.unwrap();
+    server.await.unwrap();
+}
+
+/// Takes an upload of two parts, and responds to its completion with `NoSuchUpload`.
+async fn forget_upload(listener: TcpListener, has_object: bool) {
+    let mut last_part = Vec::new();
+    loop {
+        let (mut stream, head) = accept_with_head(&listener).await;
+        let number = |name| head.split_once(name)?.1.split(['\r', '-']).next()?.parse::<usize>().ok();
+        let mut body = vec![0; number("content-length: ").unwrap_or(0)];
+        stream.read_exact(&mut body).await.unwrap();
+        if head.contains("partNumber=2") {
+            last_part = body;
+        }
+        let size = PART_BYTES + last_part.len();
+        let (status, body): (String, &[u8]) = match number("range: bytes=") {
+            Some(first) if has_object => {
+                (format!("206 \r\ncontent-range: bytes {first}-{}/{size}", size - 1), &last_part[first - PART_BYTES..])
+            }
+            None if head.starts_with("PUT") => ("200 ".into(), b""),
+            None if head.contains("?uploads") => ("200 ".into(), b"<Result><UploadId>1</UploadId></Result>"),
+            _ => ("404 ".into(), b"<Error><Code>NoSuchUpload</Code></Error>"),
+        };
+        let head = format!("HTTP/1.1 {status}\r\n{OBJECT}\r\ncontent-length: {}\r\n\r\n", body.len());
+        stream.write_all(&[head.as_bytes(), body].concat()).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn an_upload_that_the_store_has_forgotten_succeeds_only_if_its_object_exists() {
+    for has_object in [true, false] {
+        let (listener, bucket, key) = store("60s").await;
+        tokio::spawn(forget_upload(listener, has_object));
+        let result = upload(&bucket, &key, &[batch(0, PART_BYTES)]).await;
+        assert_eq!(result.is_ok(), has_object, "{result:?}");
+    }
 }
