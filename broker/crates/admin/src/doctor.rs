@@ -21,7 +21,7 @@ use goatq_controller::format::Gate;
 use goatq_net::certificates::CERTIFICATE_EXPIRY;
 use goatq_protocol::message::{DescribeConfigsRequest, DescribeLogDirsRequest};
 use goatq_rpc::describe_tiering::{self, DescribeTieringRequest};
-use goatq_rpc::mirror::MirrorState;
+use goatq_rpc::mirror::{MirrorState, RISK};
 use goatq_rpc::scrub::{Operation, ScrubRequest};
 use goatq_runtime::clock::{Clock, SystemClock};
 use serde::Serialize;
@@ -186,14 +186,25 @@ impl Admin {
     }
 
     async fn check_mirrors(&self) -> Result<Vec<Finding>> {
-        let findings = self.mirrors().await?.into_iter().filter_map(|mirror| {
+        let mut findings = Vec::new();
+        for mirror in self.mirrors().await? {
             let is_stopped = mirror.partitions.iter().any(|partition| partition.state == MirrorState::Stopped);
             let severity = if is_stopped { Severity::Critical } else { Severity::Warning };
             let summary = format!("mirror {} does not copy everything", mirror.name);
             let remedy = "Run `goatq mirror status`, and see docs/reference/mirrors.md.";
-            Finding::new(severity, "mirrors", summary, remedy).affecting(mirror.all_problems().iter())
-        });
-        Ok(findings.collect())
+            findings.extend(Finding::new(severity, "mirrors", summary, remedy).affecting(mirror.all_problems().iter()));
+            for risk in mirror.notes.iter().filter_map(|note| note.strip_prefix(RISK)) {
+                let remedy = "If you have declared it, or use no such tool, repeat `goatq mirror create` with --replace \
+                    and --pin-defaults.";
+                findings.push(Finding::new(
+                    Severity::Warning,
+                    "mirrors",
+                    format!("mirror {}: {risk}", mirror.name),
+                    remedy,
+                ));
+            }
+        }
+        Ok(findings)
     }
 
     async fn check_tiering(&self, brokers: &[i32]) -> Result<Vec<Finding>> {

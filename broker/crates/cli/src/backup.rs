@@ -283,8 +283,8 @@ async fn restore(admin: &Admin, client: &ClientArgs, arguments: &RestoreArgs) ->
             true => with_lines(format!("Would restore {topics} {from}."), "Topic", &restored.topics),
             false => format!("Restored {topics} and {groups} {from}; copied {}.", size(restored.copied_bytes)),
         };
-        let text = with_lines(text, "Not in backups", &restored.not_restored);
-        with_lines(with_lines(text, "Access", &restored.access), "Warning", &restored.warnings)
+        let text = with_lines(with_lines(text, "Warning", &restored.warnings), "Access", &restored.access);
+        with_lines(text, "Not in backups", &restored.not_restored)
     })
 }
 

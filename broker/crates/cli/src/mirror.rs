@@ -14,7 +14,7 @@ use goatq_controller::record::{MirrorRecord, SourceProperty};
 use goatq_protocol::ErrorCode;
 use goatq_rpc::mirror::{
     COPY_PROPERTY, Difference, MirrorCall, MirrorState, MirrorStatus, PIN_PROPERTY, PartitionStatus, Promote,
-    Promotion, Removal, Remove, Survey, UNKNOWN_CALL, is_secret,
+    Promotion, RISK, Removal, Remove, Survey, UNKNOWN_CALL, is_secret,
 };
 use goatq_security::providers::{Providers, read_file};
 use goatq_security::{Properties, properties};
@@ -273,26 +273,33 @@ async fn create(client: &ClientArgs, admin: &Admin, arguments: &CreateArgs) -> a
         "the broker runs an earlier release and ignored --copy; upgrade the cluster, and repeat with --replace"
     );
     client.print(&survey, || {
-        let differences: Vec<_> = survey.differences.iter().flat_map(difference_lines).collect();
+        let (mut risks, warnings): (Vec<_>, Vec<_>) =
+            survey.warnings.iter().cloned().partition(|it| it.starts_with(RISK));
+        let mut differences = Vec::new();
+        for difference in &survey.differences {
+            let lines = if difference.risk.is_some() { &mut risks } else { &mut differences };
+            lines.extend(difference_lines(difference));
+        }
         let adopted: Vec<_> = survey.adopted_defaults.iter().map(|(key, value)| format!("{key}={value}")).collect();
         let topics = survey.topics.iter().filter(|_| arguments.dry_run);
         let topics: Vec<_> = topics.map(|(name, partitions)| format!("{name}: {partitions} partition(s)")).collect();
         format!(
-            "Mirror {} {} {} new topic(s), {} group(s) and {} ACL(s) from cluster {}.\n{}{}{}{}{}{}{}{}",
+            "Mirror {} {} {} new topic(s), {} group(s) and {} ACL(s) from cluster {}.\n{}{}{}{}{}{}{}{}{}",
             arguments.name,
             if arguments.dry_run { "would copy" } else { "is copying" },
             survey.topics.len(),
             survey.groups.len(),
             survey.acls,
             survey.source_cluster_id.escape_debug(),
+            section("Settle these first, or accept them with --pin-defaults", &survey.blockers),
+            section("Risks", &risks),
             section("Topics", &topics),
             section("Access changes", if arguments.dry_run { &survey.access_changes } else { &[] }),
             section("Not copied", &survey.not_copied),
             section("Defaults of the source that become cluster-wide configs and override the nodes' files", &adopted),
-            section("Settings that differ", &differences),
+            section("Other settings that differ", &differences),
             section("Settings and plugins without an equivalent", &survey.unsupported),
-            section("Warnings", &survey.warnings),
-            section("Settle these first, or accept them with --pin-defaults", &survey.blockers),
+            section("Warnings", &warnings),
         )
     })?;
     Ok(ExitCode::from(u8::from(!survey.blockers.is_empty())))

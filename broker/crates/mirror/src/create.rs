@@ -4,6 +4,7 @@ use std::fmt::Display;
 use std::sync::Arc;
 
 use goatq_config::internal_topic::InternalTopic;
+use goatq_config::layers::Source;
 use goatq_config::{LiveConfig, schemas};
 use goatq_controller::decide::mirrors::{CreateMirror, MirrorChangeError, literal_acls};
 use goatq_controller::format::Gate;
@@ -11,14 +12,15 @@ use goatq_controller::image::{Acl, ConfigKind, ConfigResource, PatternType, Reso
 use goatq_controller::record::MirrorRecord;
 use goatq_controller::topic_name;
 use goatq_protocol::ErrorCode;
+use goatq_protocol::message::describe_configs::DescribeConfigsResourceResult;
 use goatq_protocol::message::list_groups::ListedGroup;
 use goatq_protocol::message::{DescribeClientQuotasRequest, DescribeUserScramCredentialsRequest};
-use goatq_rpc::inventory::StateKind;
+use goatq_rpc::inventory::{Carried, StateKind};
 use goatq_rpc::mirror::{COPY_PROPERTY, MirrorError, PIN_PROPERTY, Survey};
 use goatq_security::providers::PROVIDERS_KEY;
 
 use super::access::AccessChange;
-use super::defaults::{Pin, Requester};
+use super::defaults::{Pin, Requester, accepts_pins};
 use super::link::{Link, pattern, shortened};
 use super::offsets::{is_share_group, list_groups};
 use super::source::{SourceMetadata, check};
@@ -39,7 +41,7 @@ pub(crate) fn validate(mirror: &mut MirrorRecord, config: &LiveConfig) -> Result
     }
     mirror.properties.retain(|entry| {
         ["security.", "ssl.", "sasl.", "enable.ssl."].iter().any(|prefix| entry.key.starts_with(prefix))
-            || [COPY_PROPERTY, PROVIDERS_KEY].contains(&&*entry.key)
+            || [COPY_PROPERTY, PIN_PROPERTY, PROVIDERS_KEY].contains(&&*entry.key)
     });
     let texts = [&mirror.source, &mirror.topics, &mirror.excluded_topics, &mirror.groups];
     let texts = texts.into_iter().chain(mirror.properties.iter().flat_map(|entry| [&entry.key, &entry.value]));
@@ -89,6 +91,21 @@ async fn quotas(link: &Link, source: &SourceMetadata) -> Result<Option<String>, 
     Ok(note("client quotas", &entities.collect::<Vec<_>>(), "set them with `goatq quota set`"))
 }
 
+/// Returns whether a source with these broker settings can have a kind of state.
+fn may_have(kind: StateKind, configs: &[DescribeConfigsResourceResult], has_queues: bool) -> bool {
+    let sets = |part: &str| configs.iter().any(|config| safety::is_explicit(config) && config.name.contains(part));
+    let has_layer = |layer: Source| configs.iter().any(|config| config.config_source == layer as i8);
+    match kind {
+        StateKind::AccessKeys => sets("sqs."),
+        StateKind::Tokens => sets("delegation.token."),
+        StateKind::ClusterConfigs => has_layer(Source::DynamicDefault),
+        StateKind::BrokerConfigs => has_layer(Source::DynamicBroker) || sets("ssl.") || sets("sasl."),
+        StateKind::Owners => has_queues,
+        StateKind::StoreClaim => sets("remote.log.storage.url"),
+        _ => true,
+    }
+}
+
 impl Mirrors {
     /// Surveys the source and, unless the command only validates, creates the mirror.
     pub async fn create(
@@ -97,7 +114,6 @@ impl Mirrors {
         caller: &str,
         requester: &dyn Requester,
     ) -> Result<Survey, MirrorError> {
-        let pins_defaults = command.mirror.properties.iter().any(|it| &*it.key == PIN_PROPERTY && &*it.value == "true");
         validate(&mut command.mirror, &self.config)?;
         if !self.applied.image().features.allows(Gate::Mirrors) {
             // The active controller may be too old to know the command.
@@ -116,7 +132,7 @@ impl Mirrors {
         let pins: Vec<Pin> = std::mem::take(&mut plan.pins).into_values().collect();
         let mut survey = Box::pin(self.survey(&link, &source, plan)).await?;
         let handover = Box::pin(self.plan_rebuild(&link, &source, caller, &mut survey.warnings)).await?;
-        if pins_defaults {
+        if accepts_pins(&command.mirror) {
             survey.warnings.extend(pins.iter().filter_map(Pin::risk));
         } else {
             Box::pin(self.settle_defaults(&command, &pins, requester, &mut survey)).await?;
@@ -133,7 +149,7 @@ impl Mirrors {
         Ok(survey)
     }
 
-    /// Adopts the defaults that this cluster can, and refuses a new mirror whose records would still depend on a pin.
+    /// Adopts the defaults that this cluster can. Records that still depend on a pin fail a new mirror's dry run.
     async fn settle_defaults(
         &self,
         command: &CreateMirror,
@@ -143,22 +159,13 @@ impl Mirrors {
     ) -> Result<(), MirrorError> {
         let plan = self.plan_defaults(pins, command.mirror.id, requester.may_alter_cluster_configs());
         survey.adopted_defaults = plan.adopted;
-        if self.find(&command.mirror.name).is_ok() {
-            // A running mirror must be able to change its password.
-            survey.warnings.extend(plan.risks);
-        } else {
+        survey.warnings.extend(plan.unbounded_growth);
+        if command.validate_only && self.find(&command.mirror.name).is_err() {
             survey.blockers = plan.risks;
+        } else {
+            survey.warnings.extend(plan.risks);
         }
-        if command.validate_only {
-            return Ok(());
-        }
-        if !survey.blockers.is_empty() {
-            let risks = survey.blockers.join(".\n");
-            return Err(MirrorError::invalid(format!(
-                "{risks}.\nIf you have declared it, or use no such tool, create the mirror with --pin-defaults."
-            )));
-        }
-        if !survey.adopted_defaults.is_empty() {
+        if !command.validate_only && !survey.adopted_defaults.is_empty() {
             self.store(CreateMirror { validate_only: true, ..command.clone() }).await?;
             self.adopt_defaults(&survey.adopted_defaults, requester).await?;
         }
@@ -217,15 +224,19 @@ impl Mirrors {
         }
         survey.warnings.extend(unmatched("--topics", &link.mirror.topics, source));
         survey.warnings.extend(unmatched("--exclude-topics", &link.mirror.excluded_topics, source));
-        match safety::read(link, source).await {
+        let configs = safety::read(link, source).await;
+        match &configs {
             Ok(configs) => {
-                survey.source_values = Some(safety::compared_values(&configs));
-                survey.unsupported = shortened(unsupported::list(&configs));
+                survey.source_values = Some(safety::compared_values(configs));
+                survey.unsupported = shortened(unsupported::list(configs));
             }
             Err(error) => survey.warnings.push(format!("the broker settings are not compared: {error}")),
         }
         self.add_acls(&mut survey, link, source).await;
         self.add_settings(&mut survey, link, source).await?;
+        let may_exist = |kind| configs.as_ref().map_or(true, |configs| may_have(kind, configs, !queues.is_empty()));
+        let carried = |kind: StateKind| if may_exist(kind) { kind.in_mirror() } else { Carried::Yes };
+        survey.not_copied.extend(StateKind::left_behind(carried));
         survey.warnings = shortened(survey.warnings);
         Ok(survey)
     }
@@ -283,10 +294,9 @@ impl Mirrors {
                 Some(if is_unsupported { format!("{what}, if any") } else { format!("{what}, if any: {error}") })
             }));
         }
-        if lacks(ConfigKind::Group) {
+        if lacks(ConfigKind::Group) && !survey.groups.is_empty() {
             survey.not_copied.push("group configs, if any; use --copy group-configs with a goatQ source".to_owned());
         }
-        survey.not_copied.extend(StateKind::left_behind(StateKind::in_mirror));
         Ok(())
     }
 }

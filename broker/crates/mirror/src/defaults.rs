@@ -12,14 +12,20 @@ use goatq_config::layers::Source;
 use goatq_config::{schemas, table};
 use goatq_controller::decide::configs::{ConfigChange, ConfigOperation, IncrementalAlterConfigs};
 use goatq_controller::image::{ConfigKind, ConfigResource};
+use goatq_controller::record::MirrorRecord;
 use goatq_protocol::Uuid;
-use goatq_rpc::mirror::MirrorError;
+use goatq_rpc::mirror::{MirrorError, PIN_PROPERTY, RISK};
 
 use super::Mirrors;
 use super::create::note;
 use super::safety::{deletes_records, limit, set_command};
 
 pub(crate) const POLICY: &str = "cleanup.policy";
+
+/// Returns whether the operator has accepted the mirror's pins.
+pub(crate) fn accepts_pins(mirror: &MirrorRecord) -> bool {
+    mirror.properties.iter().any(|it| &*it.key == PIN_PROPERTY && &*it.value == "true")
+}
 
 /// The user who asks for a mirror or a restore.
 pub trait Requester: Sync {
@@ -57,7 +63,7 @@ impl Pin {
     }
 
     /// Returns whether the source's value is a higher limit, under which a topic keeps or accepts more.
-    fn is_higher(&self) -> bool {
+    pub(crate) fn is_higher(&self) -> bool {
         limit(&self.source) > limit(&self.here)
     }
 
@@ -89,23 +95,59 @@ pub(crate) struct DefaultsPlan {
     pub(crate) adopted: BTreeMap<String, String>,
     /// The risks of the pins that remain.
     pub(crate) risks: Vec<String>,
+    /// The risk that new topics have no retention limit at all.
+    pub(crate) unbounded_growth: Option<String>,
 }
 
 impl Mirrors {
     pub(crate) fn plan_defaults(&self, pins: &[Pin], mirror_id: Uuid, may_adopt: bool) -> DefaultsPlan {
         let mut plan = DefaultsPlan::default();
         for pin in pins {
-            if pin.is_higher()
-                && !self.has_chosen_default(&pin.key)
-                && !self.has_other_topics_without(&pin.key, mirror_id)
-                && may_adopt
-            {
+            let obstacle = if !pin.is_higher() {
+                String::new()
+            } else if self.has_chosen_default(&pin.key) {
+                ". It is not adopted, because this cluster sets its own".to_owned()
+            } else if let Some(topic) = self.other_topic_without(&pin.key, mirror_id) {
+                format!(". It is not adopted, because topic {topic} uses this cluster's default")
+            } else if may_adopt {
                 plan.adopted.insert(pin.broker_key().to_owned(), pin.source.clone());
+                continue;
             } else {
-                plan.risks.extend(pin.risk());
+                String::new()
+            };
+            plan.risks.extend(pin.risk().map(|risk| format!("{RISK}{risk}{obstacle}")));
+        }
+        plan.unbounded_growth = self.unbounded_growth(pins, &plan.adopted, mirror_id);
+        plan
+    }
+
+    /// Describes the risk if this cluster has or adopts one unlimited retention of the source, but lacks its other limit.
+    fn unbounded_growth(&self, pins: &[Pin], adopted: &BTreeMap<String, String>, mirror_id: Uuid) -> Option<String> {
+        const LIMITS: [&str; 2] = ["retention.ms", "retention.bytes"];
+        let mut defaults = self.topic_defaults();
+        let mut lacking = Vec::new();
+        for pin in pins.iter().filter(|pin| LIMITS.contains(&pin.key.as_str())) {
+            if adopted.contains_key(pin.broker_key()) {
+                defaults.insert(pin.key.clone(), pin.source.clone());
+            } else {
+                lacking.push(pin);
             }
         }
-        plan
+        let [pin] = lacking[..] else { return None };
+        if LIMITS.iter().any(|key| defaults.get(*key).and_then(|value| limit(value)) != Some(i64::MAX)) {
+            return None;
+        }
+        let Pin { key, source, .. } = pin;
+        let reach = self.other_topic_without(key, mirror_id).map_or(String::new(), |topic| {
+            format!(
+                ". That also deletes records of other topics, such as {topic}, unless you give them their own {key}"
+            )
+        });
+        Some(format!(
+            "{RISK}new topics grow without bound, because only the copies get the source's {key}={source}. Make it the \
+             default with `{}`{reach}",
+            set_command(pin.broker_key(), source)
+        ))
     }
 
     /// Returns whether an operator has set the default of a topic config.
@@ -117,15 +159,16 @@ impl Mirrors {
         })
     }
 
-    /// Returns whether a user's topic outside the mirror inherits a config.
-    fn has_other_topics_without(&self, key: &str, mirror_id: Uuid) -> bool {
+    /// Returns a user's topic outside the mirror that inherits a config.
+    fn other_topic_without(&self, key: &str, mirror_id: Uuid) -> Option<String> {
         let image = self.applied.image();
-        image.topics.iter().any(|topic| {
+        let found = image.topics.iter().find(|topic| {
             InternalTopic::from_name(&topic.name).is_none()
                 && &*topic.name != schemas::TOPIC
                 && image.topics.mirrors().topic(topic.id).is_none_or(|copy| copy.mirror_id != mirror_id)
                 && image.configs.value(&ConfigResource::topic(&*topic.name), key).is_none()
-        })
+        });
+        found.map(|topic| topic.name.to_string())
     }
 
     /// Sets cluster-wide configs, and waits until this broker uses them.

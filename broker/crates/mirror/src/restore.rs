@@ -132,7 +132,7 @@ impl Mirrors {
         let earlier_id = self.find(&restore.name).map_or(Uuid::ZERO, |mirror| mirror.id);
         let may_adopt = restore.cluster_configs.is_some() && requester.may_alter_cluster_configs();
         let defaults = self.plan_defaults(&self.restored_pins(restore), earlier_id, may_adopt);
-        warnings.extend(defaults.risks);
+        warnings.extend(defaults.risks.into_iter().chain(defaults.unbounded_growth));
         for (key, value) in &defaults.adopted {
             warnings.push(format!(
                 "the backup's default {key}={value} becomes a cluster-wide config, which overrides the nodes' files"
@@ -184,7 +184,9 @@ impl Mirrors {
                 let policy = topic.configs.get(POLICY).or(restore.topic_defaults.get(POLICY));
                 pin.add_topic(&topic.name, policy.map_or("delete", String::as_str));
             }
-            pins.push(pin);
+            if !is_settled || pin.is_higher() {
+                pins.push(pin);
+            }
         }
         pins
     }

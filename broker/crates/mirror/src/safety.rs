@@ -213,6 +213,13 @@ pub fn add_differences(survey: &mut Survey, own: &BrokerValues) {
     let mut own = own.clone();
     own.extend(survey.adopted_defaults.clone());
     survey.differences.extend(survey.source_values.iter().flat_map(|source| compare(source, &own)));
+    // The general advice against a lower limit must not contradict a warning that recommends it.
+    for Difference { name, source, here, remedy, .. } in &mut survey.differences {
+        let command = format!("`{}`", set_command(name, source));
+        if deletes_records(name, source, here) && survey.warnings.iter().any(|it| it.contains(&command)) {
+            *remedy = Some(command);
+        }
+    }
 }
 
 /// Lists the settings that differ, the weaker ones first.

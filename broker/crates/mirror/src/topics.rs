@@ -20,10 +20,10 @@ use goatq_protocol::message::describe_configs::{
 };
 use goatq_protocol::message::metadata::MetadataResponseTopic;
 pub(crate) use goatq_rpc::mirror::INHERITED_KEYS;
-use goatq_rpc::mirror::MirrorError;
+use goatq_rpc::mirror::{MirrorError, RISK};
 use goatq_runtime::re2::Pattern;
 
-use super::defaults::{POLICY, Pin};
+use super::defaults::{POLICY, Pin, accepts_pins};
 use super::link::Link;
 use super::source::{SourceMetadata, check};
 use super::{Mirrors, reverse};
@@ -98,7 +98,9 @@ impl Mirrors {
         for change in changes {
             problems.extend(self.change(link.mirror.id, change).await?);
         }
-        Ok(CopiedTopics { problems, risks: pins.values().filter_map(Pin::risk).collect() })
+        let prefix = if accepts_pins(&link.mirror) { "" } else { RISK };
+        let risks = pins.values().filter_map(Pin::risk).map(|risk| format!("{prefix}{risk}")).collect();
+        Ok(CopiedTopics { problems, risks })
     }
 
     pub(crate) async fn plan_topics(

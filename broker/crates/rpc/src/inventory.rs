@@ -137,7 +137,7 @@ impl StateKind {
     }
 
     /// Returns a line for each kind that a procedure never carries.
-    pub fn left_behind(procedure: fn(Self) -> Carried) -> Vec<String> {
+    pub fn left_behind(procedure: impl Fn(Self) -> Carried) -> Vec<String> {
         let line = |kind: Self| match procedure(kind) {
             Carried::No(advice) => Some(format!("{}, if any; {advice}", kind.name())),
             Carried::Encrypted => Some(format!(

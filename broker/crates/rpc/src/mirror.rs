@@ -19,8 +19,10 @@ use serde::{Deserialize, Serialize};
 pub const VERSION: i16 = 10_000;
 /// The property of a mirror that lists which of `users`, `quotas` and `group-configs` it copies.
 pub const COPY_PROPERTY: &str = "goatq.copy";
-/// The property with which a creation accepts pinned defaults and adopts none. It is not stored.
+/// The property with which a creation accepts pinned defaults and adopts none.
 pub const PIN_PROPERTY: &str = "goatq.pin.defaults";
+/// Begins each warning or note that the operator should settle.
+pub const RISK: &str = "RISK: ";
 /// The message for a call that a broker cannot parse, as when it is of an earlier release.
 pub const UNKNOWN_CALL: &str = "Invalid mirror request. Use the goatq command of the broker's release.";
 /// Configs that decide which records a topic accepts and keeps. If the source's default differs from this cluster's,
@@ -173,7 +175,7 @@ pub struct Survey {
     /// The source's broker settings and plugins that have no equivalent.
     #[serde(default)]
     pub unsupported: Vec<String>,
-    /// In a dry run, what prevents the creation.
+    /// What makes a dry run fail.
     #[serde(default)]
     pub blockers: Vec<String>,
     /// The settings in which the clusters differ.

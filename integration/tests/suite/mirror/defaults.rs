@@ -41,16 +41,22 @@ fn a_new_cluster_adopts_higher_defaults_from_a_mirror_or_a_backup() {
 }
 
 #[test]
-fn a_default_that_is_chosen_or_in_use_needs_the_operators_decision() {
+fn a_default_that_is_chosen_or_in_use_is_pinned_with_a_warning() {
     let source = start(&[MONTH], &["t"]);
     let chosen = start(&["log.retention.hours=24"], &[]);
     let in_use = start(&[], &["own"]);
-    for node in [&chosen, &in_use] {
-        fails(node, &format!("{} --dry-run", create(&source)), REMEDY);
-        fails(node, &create(&source), REMEDY);
+    let doctor_warns = |node: &Node, expected: bool| {
+        let is_done = || Ok((super::goatq(node, "cluster doctor").1.contains(REMEDY) == expected).then_some(()));
+        wait_until("the doctor knows of the pin", is_done).unwrap();
+    };
+    for (node, obstacle) in [(&chosen, "sets its own"), (&in_use, "topic own uses")] {
+        fails(node, &format!("{} --dry-run", create(&source)), obstacle);
+        assert!(succeeds(node, &create(&source)).contains(REMEDY));
         assert!(!has_adopted(node));
+        doctor_warns(node, true);
     }
-    succeeds(&in_use, &format!("{} --pin-defaults", create(&source)));
+    succeeds(&in_use, &format!("{} --replace --pin-defaults", create(&source)));
+    doctor_warns(&in_use, false);
     assert!(succeeds(&in_use, &format!("{} --replace", create(&source))).contains(REMEDY));
     wait_until("the status names the pin", || {
         Ok(super::goatq(&in_use, "mirror status").1.contains(REMEDY).then_some(()))
@@ -60,6 +66,27 @@ fn a_default_that_is_chosen_or_in_use_needs_the_operators_decision() {
     succeeds(&in_use, REMEDY);
     assert!(!succeeds(&in_use, "mirror promote m").contains(REMEDY));
     assert!(!is_pinned(&in_use));
+}
+
+#[test]
+fn adopting_an_unlimited_retention_names_the_size_limit_first() {
+    let remedy = "cluster config set log.retention.bytes=7654321";
+    let source = start(&["log.retention.hours=-1", "log.retention.bytes=7654321"], &["t"]);
+    let folder = tempfile::tempdir().unwrap();
+    succeeds(&source, &format!("backup create {}", folder.path().display()));
+    for command in [create(&source), format!("backup restore {}", folder.path().display())] {
+        let node = start(&[], &[]);
+        for option in [" --dry-run", ""] {
+            let output = succeeds(&node, &format!("{command}{option}"));
+            let risk = output.find("RISK: new topics grow").expect(&output);
+            assert!(output.contains(remedy) && output.find("log.retention.ms=-1") > Some(risk), "{output}");
+        }
+        assert!(!succeeds(&node, "cluster config list").contains("7654321"));
+    }
+    let settled = start(&[], &[]);
+    succeeds(&settled, remedy);
+    let output = succeeds(&settled, &create(&source));
+    assert!(!output.contains("RISK") && !output.contains("store-claim"), "{output}");
 }
 
 #[test]
