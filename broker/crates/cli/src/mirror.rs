@@ -16,8 +16,8 @@ use goatq_rpc::mirror::{
     COPY_PROPERTY, Difference, MirrorCall, MirrorState, MirrorStatus, PIN_PROPERTY, PartitionStatus, Promote,
     Promotion, RISK, Removal, Remove, Survey, UNKNOWN_CALL, is_secret,
 };
-use goatq_security::providers::{Providers, read_file};
-use goatq_security::{Properties, properties};
+use goatq_security::Properties;
+use goatq_security::providers::Providers;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep};
 
@@ -187,7 +187,7 @@ async fn delete(client: &ClientArgs, admin: &Admin, arguments: &DeleteArgs) -> a
 
 /// Reads client properties, and resolves the references to the providers that they declare.
 fn read_source_config(path: &Path, resolves_secrets: bool) -> anyhow::Result<Properties> {
-    let mut settings = properties::parse(&read_file(path)?)?;
+    let mut settings = crate::connect::properties::read_file(path)?;
     let providers = Providers::new(&settings)?;
     for (key, value) in settings.iter_mut().filter(|(key, _)| resolves_secrets || !is_secret(key)) {
         *value = providers.substitute(key, value)?;
