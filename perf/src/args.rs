@@ -40,8 +40,8 @@ pub(crate) enum Command {
     Start(StartArgs),
     /// Measures the disk and network limits of this machine, without a broker
     Limit(LimitArgs),
-    /// Runs workloads against several brokers and compares the results
-    Compare(CompareArgs),
+    /// Runs your load or named workloads against several clusters, and compares the results
+    Compare(Box<CompareArgs>),
     /// Creates or deletes topics
     Topic(TopicArgs),
     /// Prints reports as a Markdown table

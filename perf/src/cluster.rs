@@ -18,7 +18,7 @@ use crate::clock::Clock;
 use crate::wire::{Connection, check, error_name};
 
 /// How long a new cluster may take to register enough brokers for the replication factor.
-const BROKERS_TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const BROKERS_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a new topic may take to get leaders.
 const LEADERS_TIMEOUT: Duration = Duration::from_secs(120);
 const LEADERS_POLL: Duration = Duration::from_millis(50);
@@ -43,6 +43,24 @@ pub(crate) struct TopicSpec {
 /// Creates topics and waits until all their partitions have leaders. Existing topics are left unchanged.
 pub(crate) async fn create(bootstrap: &str, topics: &[String], spec: &TopicSpec) -> Result<()> {
     let mut connection = Connection::open(bootstrap).await?;
+    let request = create_request(topics, spec);
+    let clock = Clock::start();
+    let response = loop {
+        let response = connection.call(&request).await?;
+        if !response.topics.iter().any(lacks_brokers) || clock.now() > BROKERS_TIMEOUT {
+            break response;
+        }
+        tokio::time::sleep(LEADERS_POLL).await;
+    };
+    for topic in response.topics {
+        if topic.error_code != ErrorCode::TopicAlreadyExists.code() {
+            check_created(&topic)?;
+        }
+    }
+    wait_until_ready(&mut connection, bootstrap, topics).await.map(drop)
+}
+
+pub(crate) fn create_request(topics: &[String], spec: &TopicSpec) -> CreateTopicsRequest {
     let configs: Vec<CreatableTopicConfig> = spec
         .configs
         .iter()
@@ -55,28 +73,30 @@ pub(crate) async fn create(bootstrap: &str, topics: &[String], spec: &TopicSpec)
         configs: configs.clone(),
         ..CreatableTopic::default()
     });
-    let request = CreateTopicsRequest { topics: topics_to_create.collect(), ..CreateTopicsRequest::default() };
-    let clock = Clock::start();
-    let response = loop {
-        let response = connection.call(&request).await?;
-        let too_few_brokers =
-            |topic: &CreatableTopicResult| topic.error_code == ErrorCode::InvalidReplicationFactor.code();
-        if !response.topics.iter().any(too_few_brokers) || clock.now() > BROKERS_TIMEOUT {
-            break response;
-        }
-        tokio::time::sleep(LEADERS_POLL).await;
-    };
-    for topic in response.topics {
-        if topic.error_code != ErrorCode::TopicAlreadyExists.code() {
-            let message = topic.error_message.unwrap_or_default();
-            check(topic.error_code).with_context(|| format!("creating topic {}: {message}", topic.name))?;
-        }
-    }
-    wait_for_leaders(&mut connection, topics).await?;
+    CreateTopicsRequest { topics: topics_to_create.collect(), ..CreateTopicsRequest::default() }
+}
+
+pub(crate) fn lacks_brokers(topic: &CreatableTopicResult) -> bool {
+    topic.error_code == ErrorCode::InvalidReplicationFactor.code()
+}
+
+pub(crate) fn check_created(topic: &CreatableTopicResult) -> Result<()> {
+    let message = topic.error_message.as_deref().unwrap_or_default();
+    check(topic.error_code).with_context(|| format!("creating topic {}: {message}", topic.name))
+}
+
+/// Waits until new topics can be used, and returns their metadata.
+pub(crate) async fn wait_until_ready(
+    connection: &mut Connection,
+    bootstrap: &str,
+    topics: &[String],
+) -> Result<MetadataResponse> {
+    let metadata = wait_for_leaders(connection, topics).await?;
     let serve = wait_until_served(bootstrap, topics);
     tokio::time::timeout(LEADERS_TIMEOUT, serve)
         .await
-        .context("timed out waiting for the leaders to serve the new topics")?
+        .context("timed out waiting for the leaders to serve the new topics")??;
+    Ok(metadata)
 }
 
 /// Waits until the leaders serve all partitions. Metadata can name a leader before that broker has taken over.
@@ -101,7 +121,7 @@ pub(crate) async fn delete(bootstrap: &str, topics: &[String]) -> Result<()> {
     let request = DeleteTopicsRequest { topics: states.collect(), topic_names: names.clone(), timeout_ms: 30_000 };
     for response in connection.call(&request).await?.responses {
         if response.error_code != ErrorCode::UnknownTopicOrPartition.code() {
-            check(response.error_code).with_context(|| format!("deleting {:?}", response.name))?;
+            check(response.error_code).with_context(|| format!("deleting {}", response.name.unwrap_or_default()))?;
         }
     }
     let gone = |topic: &MetadataResponseTopic| topic.error_code == ErrorCode::UnknownTopicOrPartition.code();
@@ -164,7 +184,7 @@ pub(crate) async fn offsets(connection: &mut Connection, partitions: &[Partition
         .collect()
 }
 
-async fn wait_for_leaders(connection: &mut Connection, topics: &[String]) -> Result<()> {
+async fn wait_for_leaders(connection: &mut Connection, topics: &[String]) -> Result<MetadataResponse> {
     let has_leaders = |topic: &MetadataResponseTopic| {
         topic.error_code == 0
             && !topic.partitions.is_empty()
@@ -173,7 +193,6 @@ async fn wait_for_leaders(connection: &mut Connection, topics: &[String]) -> Res
     poll(connection, topics, |response| response.topics.iter().all(has_leaders))
         .await
         .context("waiting for partition leaders")
-        .map(drop)
 }
 
 /// Requests the metadata of `topics` until it satisfies `done`.
@@ -194,7 +213,7 @@ pub(crate) async fn poll(
     tokio::time::timeout(LEADERS_TIMEOUT, polling).await?
 }
 
-async fn metadata(connection: &mut Connection, topics: &[String]) -> Result<MetadataResponse> {
+pub(crate) async fn metadata(connection: &mut Connection, topics: &[String]) -> Result<MetadataResponse> {
     let topics = topics
         .iter()
         .map(|name| MetadataRequestTopic { name: Some(name.as_str().into()), ..MetadataRequestTopic::default() });

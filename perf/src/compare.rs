@@ -6,6 +6,7 @@ mod idle_disk;
 mod markdown;
 mod omb;
 mod plot;
+mod side_by_side;
 mod summary;
 mod system;
 
@@ -13,10 +14,9 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Runtime;
-use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::args::CompareArgs;
 use crate::clock::wall_ms;
@@ -25,7 +25,8 @@ pub(crate) use crate::compare::system::{Running, Start};
 use crate::limit::{self, Limits, ProbeResult};
 use crate::process::raise_file_limit;
 use crate::report::{Machine, Report, write_json, write_text};
-use crate::workload::{self, Durability, Rate, Task, Workload, execute};
+use crate::signals::Signals;
+use crate::workload::{self, Durability, Rate, Target, Task, Workload, execute};
 use idle_disk::Disk;
 
 /// The longest that a warm-up run lasts before its topics are deleted.
@@ -77,6 +78,9 @@ pub(crate) fn run(args: &CompareArgs) -> Result<()> {
         let mut bench = Bench::new(args)?;
         comparison.systems.extend(bench.systems.iter().map(|system| system.name.clone()));
         comparison.systems = distinct(std::mem::take(&mut comparison.systems));
+        if args.states_load() {
+            bench.check()?;
+        }
         bench.prime(&workloads)?;
         for workload in workloads {
             bench.measure(workload, &mut comparison)?;
@@ -87,6 +91,12 @@ pub(crate) fn run(args: &CompareArgs) -> Result<()> {
     }
     write(args, &comparison)?;
     print!("{}", markdown::render(&comparison));
+    if args.states_load() {
+        let is_complete = |measured: &WorkloadResults| {
+            measured.failures.is_empty() && measured.rows().iter().all(|row| row.failed() == 0)
+        };
+        ensure!(comparison.workloads.iter().all(is_complete), "some runs or records failed; see the report");
+    }
     Ok(())
 }
 
@@ -155,6 +165,12 @@ fn distinct(names: Vec<String>) -> Vec<String> {
 fn selected_workloads(args: &CompareArgs) -> Result<Vec<Workload>> {
     let mut selected: Vec<Workload> = Vec::new();
     let overrides = args.overrides();
+    if args.states_load() {
+        ensure!(args.rate.is_some(), "state a load with --rate, or name one with --workload; see --help");
+        ensure!(args.backlog.is_none(), "--backlog needs a --workload that has one, such as backlog-drain");
+        ensure!(args.rounds > 0 && args.producers != Some(0), "--rounds and --producers must be above 0");
+        selected.push(workload::stated(&overrides));
+    }
     for name in &args.workload {
         for mut workload in workload::named(name)? {
             overrides.apply(&mut workload);
@@ -184,15 +200,15 @@ fn order(contenders: usize, round: usize) -> impl Iterator<Item = usize> {
 struct Bench<'a> {
     args: &'a CompareArgs,
     runtime: Runtime,
-    terminated: Signal,
+    signals: Signals,
     systems: Vec<System>,
 }
 
 impl<'a> Bench<'a> {
     fn new(args: &'a CompareArgs) -> Result<Self> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().context("runtime")?;
-        let terminated = runtime.block_on(async { signal(SignalKind::terminate()) })?;
-        let mut bench = Self { args, runtime, terminated, systems: Vec::new() };
+        let signals = runtime.block_on(async { Signals::install() })?;
+        let mut bench = Self { args, runtime, signals, systems: Vec::new() };
         for system in &args.system {
             bench.systems.push(System::running(system)?);
         }
@@ -208,16 +224,32 @@ impl<'a> Bench<'a> {
         Ok(bench)
     }
 
-    /// Runs `work`, but returns an error on SIGTERM or SIGINT so that the started brokers are stopped too.
+    /// Runs `work`, but returns an error on a signal so that the started brokers are stopped too.
     fn interruptible<T>(&mut self, work: impl Future<Output = Result<T>>) -> Result<T> {
-        let terminated = &mut self.terminated;
-        self.runtime.block_on(async {
-            tokio::select! {
-                done = work => done,
-                _ = terminated.recv() => bail!("terminated"),
-                _ = tokio::signal::ctrl_c() => bail!("interrupted"),
-            }
-        })
+        self.runtime.block_on(self.signals.interruptible(work))
+    }
+
+    /// Looks for mistakes before any cluster gets load.
+    fn check(&mut self) -> Result<()> {
+        for folder in self.args.html.iter().chain(&self.args.json).filter_map(|path| path.parent()) {
+            ensure!(folder.as_os_str().is_empty() || folder.is_dir(), "{} is not a directory", folder.display());
+        }
+        let mut names = BTreeSet::new();
+        for system in &self.systems {
+            ensure!(names.insert(&system.name), "two clusters are named {}; give each its own name=", system.name);
+            self.runtime.block_on(self.signals.interruptible(system.check()))?;
+        }
+        Ok(())
+    }
+
+    /// Runs a workload once, when the disk is idle.
+    fn execute(&mut self, workload: &Workload, target: &Target) -> Result<Report> {
+        let args = self.args;
+        self.interruptible(async {
+            Disk::for_dir(&args.dir).wait_until_idle(args.settle()).await;
+            Ok(())
+        })?;
+        self.runtime.block_on(execute(workload, target, args.patience, &mut self.signals))
     }
 
     /// Runs the first workload against every system, unmeasured, to warm up JIT compilers, caches and files. Uses
@@ -229,16 +261,12 @@ impl<'a> Bench<'a> {
         if matches!(first.rate, Rate::ShareOf { .. }) || matches!(first.task, Task::Drain | Task::ColdRead) {
             (first.rate, first.task) = (Rate::Full, Task::Produce);
         }
-        let (disk, settle) = (Disk::for_dir(&self.args.dir), self.args.settle);
         for index in 0..self.systems.len() {
             for durability in &first.durabilities {
                 let target = self.systems[index].target(*durability, None);
                 eprintln!("warming up {}", target.label);
                 for _ in 0..times as u32 {
-                    self.interruptible(async {
-                        disk.wait_until_idle(settle).await;
-                        execute(&first, &target).await
-                    })?;
+                    self.execute(&first, &target).with_context(|| target.label.clone())?;
                 }
             }
         }
@@ -281,20 +309,12 @@ impl<'a> Bench<'a> {
             _ => None,
         };
         let target = self.systems[system].target(durability, rate);
-        let (disk, settle) = (Disk::for_dir(&self.args.dir), self.args.settle);
-        let result = self.interruptible(async {
-            disk.wait_until_idle(settle).await;
-            let limit = Duration::from_secs_f64(workload.duration_s + workload.warm_up_s) + self.args.patience;
-            Ok(match tokio::time::timeout(limit, execute(workload, &target)).await {
-                Ok(result) => result,
-                Err(_) => Err(anyhow::anyhow!("timed out after {} s", limit.as_secs())),
-            })
-        })?;
-        match result {
+        match self.execute(workload, &target) {
             Ok(report) => {
                 eprintln!("{}: {}: {}", workload.name, target.label, summary::one_line(&report));
                 measured.runs.push(Round { system: self.systems[system].name.clone(), durability, report });
             }
+            Err(error) if self.signals.has_received() => return Err(error),
             Err(error) => {
                 eprintln!("{}: {}: {error:#}", workload.name, target.label);
                 measured.failures.push(format!("{}: {error:#}", target.label));

@@ -22,6 +22,7 @@ mod rebalance;
 mod report;
 mod run;
 mod security;
+mod signals;
 mod spread;
 mod start;
 mod stats;

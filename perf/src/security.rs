@@ -1,7 +1,7 @@
-//! TLS and SASL for all of the process's connections, from `--command-config`.
+//! TLS and SASL for connections: from `--command-config`, or from the `config=` of one cluster.
 
 use std::path::Path;
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
 use anyhow::{Context, Result};
 use goatq_security::client::ClientSecurity;
@@ -12,15 +12,25 @@ use tokio_rustls::TlsConnector;
 pub(crate) type ReadHalf = Box<dyn AsyncRead + Unpin + Send + Sync>;
 pub(crate) type WriteHalf = Box<dyn AsyncWrite + Unpin + Send + Sync>;
 
-static SETTINGS: OnceLock<ClientSecurity> = OnceLock::new();
+static SETTINGS: OnceLock<Arc<ClientSecurity>> = OnceLock::new();
+
+tokio::task_local! {
+    static CLUSTER_SETTINGS: Arc<ClientSecurity>;
+}
 
 /// Loads a client properties file. Call it before the first connection.
 pub(crate) fn configure(path: &Path) -> Result<()> {
-    SETTINGS.set(ClientSecurity::from_file(path)?).ok().context("the client properties are already in use")
+    SETTINGS.set(ClientSecurity::from_file(path)?.into()).ok().context("the client properties are already in use")
 }
 
-pub(crate) fn settings() -> &'static ClientSecurity {
-    SETTINGS.get_or_init(ClientSecurity::plaintext)
+/// Returns the settings of the enclosing [`scope`], or else those of `--command-config`.
+pub(crate) fn settings() -> Arc<ClientSecurity> {
+    CLUSTER_SETTINGS.try_with(Arc::clone).unwrap_or_else(|_| Arc::clone(SETTINGS.get_or_init(Arc::default)))
+}
+
+/// Runs `work` with one cluster's settings. A task or thread that it starts needs its own scope.
+pub(crate) fn scope<F: Future>(settings: &Arc<ClientSecurity>, work: F) -> impl Future<Output = F::Output> {
+    CLUSTER_SETTINGS.scope(Arc::clone(settings), Box::pin(work))
 }
 
 /// Completes the TLS handshake, if the protocol has one, and splits the stream.

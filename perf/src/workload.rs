@@ -5,6 +5,7 @@ mod consumers;
 mod execute;
 mod omb;
 mod storm;
+mod topics;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -14,6 +15,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use serde::{Deserialize, Serialize};
 
+pub(crate) use crate::workload::catalogue::stated;
 pub(crate) use crate::workload::consumers::{Progress, tail};
 pub(crate) use crate::workload::execute::{Target, execute};
 
@@ -27,6 +29,15 @@ pub(crate) enum Durability {
     Synced,
     /// Acknowledge once a majority of the replicas has synced the record. Kafka has no such mode, and syncs on all.
     FsyncMajority,
+    /// Leave it to the cluster's configuration.
+    Default,
+}
+
+impl Durability {
+    /// Returns the name of a system in this mode.
+    pub(crate) fn label(self, system: &str) -> String {
+        if self == Self::Default { system.to_owned() } else { format!("{system}, {self}") }
+    }
 }
 
 impl fmt::Display for Durability {
@@ -35,6 +46,7 @@ impl fmt::Display for Durability {
             Self::PageCache => "page cache",
             Self::Synced => "synced",
             Self::FsyncMajority => "fsync majority",
+            Self::Default => "default",
         })
     }
 }
@@ -73,6 +85,10 @@ pub(crate) enum Task {
 pub(crate) struct Workload {
     pub(crate) name: String,
     pub(crate) about: String,
+    /// Whether a user stated this load with options. Its clusters may be in production: it sets no topic config unasked,
+    /// and a run stops at the first error.
+    #[serde(default)]
+    pub(crate) is_stated: bool,
     pub(crate) task: Task,
     pub(crate) topics: usize,
     /// Partitions per topic.
@@ -124,12 +140,14 @@ pub(crate) struct Overrides {
     pub(crate) replicas: Option<i16>,
     pub(crate) value_size: Option<usize>,
     pub(crate) producers: Option<usize>,
+    pub(crate) subscriptions: Option<usize>,
     pub(crate) consumers: Option<usize>,
     pub(crate) batch_records: Option<usize>,
     pub(crate) linger: Option<Duration>,
     pub(crate) in_flight: Option<u16>,
     pub(crate) keys: Option<u32>,
     pub(crate) backlog_bytes: Option<u64>,
+    pub(crate) configs: Vec<(String, String)>,
     pub(crate) durabilities: Vec<Durability>,
 }
 
@@ -147,11 +165,13 @@ impl Overrides {
         set(&mut workload.replicas, &self.replicas);
         set(&mut workload.value_size, &self.value_size);
         set(&mut workload.producers, &self.producers);
+        set(&mut workload.subscriptions, &self.subscriptions);
         set(&mut workload.consumers, &self.consumers);
         set(&mut workload.batch_records, &self.batch_records);
         set(&mut workload.linger_ms, &self.linger.map(|time| time.as_secs_f64() * 1e3));
         set(&mut workload.in_flight, &self.in_flight);
         set(&mut workload.keys, &self.keys);
+        workload.configs.extend(self.configs.iter().cloned());
         // Do not add a backlog to a workload that has none.
         if workload.backlog_bytes > 0 {
             set(&mut workload.backlog_bytes, &self.backlog_bytes);

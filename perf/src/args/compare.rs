@@ -5,22 +5,30 @@ use std::time::Duration;
 
 use clap::Args;
 
-use crate::args::{parse_amount, parse_bytes, parse_millis, parse_rate, parse_seconds};
+use crate::args::{parse_amount, parse_bytes, parse_config, parse_millis, parse_rate, parse_seconds};
 use crate::compare::{Running, Start};
 use crate::workload::{Durability, Overrides};
 
+const EXAMPLE: &str = "\
+Example, which creates and deletes its own topics:
+  goatq-perf compare --rate 5000 --record-size 1k --partitions 12 --html load.html \\
+    --system name=kafka,bootstrap=kafka-1:9093,config=kafka.properties \\
+    --system name=goatq,bootstrap=goatq-1:9092";
+
 /// Options of `compare`.
 #[derive(Debug, Clone, Args)]
+#[command(after_help = EXAMPLE)]
 pub(crate) struct CompareArgs {
     /// A broker to start, as NAME=COMMAND; may be repeated. The command is run by sh, with {port} and {dir}
     /// substituted. If it exits with status 0, its last output line must list the process ids of the brokers it started
     #[arg(long)]
     pub(crate) start: Vec<Start>,
-    /// A running broker, as name=NAME,bootstrap=HOST:PORT,pid=PID[,kind=goatq|kafka]; may be repeated
+    /// A running cluster, as name=NAME,bootstrap=HOST:PORT; may be repeated. Further fields: config=FILE for its client
+    /// properties in place of --command-config, pid=PID for each broker on this machine, and kind=goatq|kafka
     #[arg(long)]
     pub(crate) system: Vec<Running>,
     /// Comma-separated workloads: names, OpenMessaging Benchmark YAML files, `goals` (one node) or `cluster-goals`
-    /// (three nodes)
+    /// (three nodes). The options from --durability on override their settings. Without a workload, they state the load
     #[arg(long, value_delimiter = ',')]
     pub(crate) workload: Vec<String>,
     /// Lists the workloads
@@ -35,9 +43,10 @@ pub(crate) struct CompareArgs {
     /// Seconds to run the first workload against each system before measuring
     #[arg(long, default_value = "10", value_parser = parse_seconds)]
     pub(crate) prime: Duration,
-    /// Seconds that the disk must be idle before each run, with all dirty pages written; 0 disables the wait
-    #[arg(long, default_value = "1.5", value_parser = parse_seconds)]
-    pub(crate) settle: Duration,
+    /// Seconds that the disk must be idle before each run, with all dirty pages written; 0 disables the wait. The
+    /// default is 1.5 with --workload, and otherwise 0
+    #[arg(long, value_parser = parse_seconds)]
+    pub(crate) settle: Option<Duration>,
     /// Seconds that a run may exceed its duration, for topic creation, backlogs and late responses
     #[arg(long, default_value = "600", value_parser = parse_seconds)]
     pub(crate) patience: Duration,
@@ -71,48 +80,64 @@ pub(crate) struct CompareArgs {
     /// Measures only these durability modes
     #[arg(long, value_delimiter = ',')]
     pub(crate) durability: Vec<Durability>,
-    /// Overrides the workload's duration, in seconds
+    /// Duration, in seconds
     #[arg(long, value_parser = parse_seconds)]
     pub(crate) duration: Option<Duration>,
-    /// Overrides the workload's warm-up, in seconds
+    /// Warm-up, in seconds
     #[arg(long, value_parser = parse_seconds)]
     pub(crate) warm_up: Option<Duration>,
-    /// Overrides the workload's rate, in records per second
+    /// Rate, in records per second
     #[arg(long, value_parser = parse_rate)]
     pub(crate) rate: Option<f64>,
-    /// Overrides the workload's partitions per topic
+    /// Partitions per topic
     #[arg(long)]
     pub(crate) partitions: Option<i32>,
-    /// Overrides the workload's replication factor
+    /// Replication factor
     #[arg(long)]
     pub(crate) replicas: Option<i16>,
-    /// Overrides the workload's value size, in bytes
+    /// Value size, in bytes
     #[arg(long, value_parser = parse_bytes)]
     pub(crate) record_size: Option<usize>,
-    /// Overrides the workload's producers per topic
+    /// Producer connections to each leader, per topic
     #[arg(long)]
     pub(crate) producers: Option<usize>,
-    /// Overrides the workload's consumers per subscription
+    /// Subscriptions. Each reads every record, as a consumer group does
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
+    pub(crate) subscriptions: Option<u16>,
+    /// Consumer connections to each leader, per subscription
     #[arg(long)]
     pub(crate) consumers: Option<usize>,
-    /// Overrides the workload's records per batch
+    /// Records per batch
     #[arg(long)]
     pub(crate) batch_records: Option<usize>,
-    /// Overrides the workload's linger time, in milliseconds
+    /// Linger time, in milliseconds
     #[arg(long, value_parser = parse_millis)]
     pub(crate) linger: Option<Duration>,
-    /// Overrides the workload's in-flight requests per connection
+    /// In-flight requests per connection
     #[arg(long)]
     pub(crate) in_flight: Option<u16>,
-    /// Overrides the workload's number of distinct keys
+    /// Number of distinct keys
     #[arg(long)]
     pub(crate) keys: Option<u32>,
-    /// Overrides the workload's backlog size, in bytes
+    /// Backlog size, in bytes
     #[arg(long, value_parser = parse_amount)]
     pub(crate) backlog: Option<u64>,
+    /// Topic config for every cluster, as name=value; may be repeated
+    #[arg(long, value_parser = parse_config)]
+    pub(crate) topic_config: Vec<(String, String)>,
 }
 
 impl CompareArgs {
+    /// Whether the options state the load, instead of naming workloads or earlier results.
+    pub(crate) fn states_load(&self) -> bool {
+        self.workload.is_empty() && self.from.is_empty()
+    }
+
+    /// Returns how long the local disk must be idle before a run. The clusters of a stated load are usually elsewhere.
+    pub(crate) fn settle(&self) -> Duration {
+        self.settle.unwrap_or(if self.states_load() { Duration::ZERO } else { Duration::from_millis(1500) })
+    }
+
     pub(crate) fn overrides(&self) -> Overrides {
         Overrides {
             duration: self.duration,
@@ -122,12 +147,14 @@ impl CompareArgs {
             replicas: self.replicas,
             value_size: self.record_size,
             producers: self.producers,
+            subscriptions: self.subscriptions.map(usize::from),
             consumers: self.consumers,
             batch_records: self.batch_records,
             linger: self.linger,
             in_flight: self.in_flight,
             keys: self.keys,
             backlog_bytes: self.backlog,
+            configs: self.topic_config.clone(),
             durabilities: self.durability.clone(),
         }
     }

@@ -6,9 +6,9 @@ use crate::compare::goals::evaluate_goals;
 use crate::compare::markdown::{describe, machine};
 use crate::compare::plot::{Bar, Curve, bars, curves};
 use crate::compare::summary::{Metric, Row};
-use crate::compare::{Comparison, WorkloadResults};
+use crate::compare::{Comparison, WorkloadResults, side_by_side};
 use crate::spread::cell;
-use crate::workload::Rate;
+use crate::workload::{Durability, Rate};
 
 const COLUMNS: [Metric; 9] = [
     Metric::MbPerS,
@@ -109,6 +109,12 @@ fn section(page: &mut String, comparison: &Comparison, measured: &WorkloadResult
             floor.and_then(|floor| floor.mb_per_s).map(|spread| spread.median),
         ));
     }
+    if measured.workload.is_stated {
+        page.push_str(&plot(Metric::RecordsPerS, "Records/s reached", None));
+        for (quantile, metric) in [("p50", Metric::P50), ("p99", Metric::P99)] {
+            page.push_str(&plot(metric, &format!("{quantile}: {}", side_by_side::latency_title(measured)), None));
+        }
+    }
     let bytes = floor.and_then(|floor| floor.cpu_s_per_gb);
     page.push_str(&if measured.workload.batch_records > 1 {
         plot(Metric::CpuPerGb, "Broker CPU seconds per GB (less is better)", bytes.map(|spread| spread.median))
@@ -126,6 +132,11 @@ fn section(page: &mut String, comparison: &Comparison, measured: &WorkloadResult
     page.push_str(&curves("Latency by quantile", &series));
     page.push_str("</div>");
     table(page, &rows);
+    if measured.workload.is_stated {
+        for warning in side_by_side::warnings(measured) {
+            let _ = write!(page, "<p>Warning: {}</p>", escape(&warning));
+        }
+    }
     for failure in &measured.failures {
         let _ = write!(page, "<p>Failed: {}</p>", escape(failure));
     }
@@ -151,7 +162,7 @@ fn table(page: &mut String, rows: &[Row<'_>]) {
 /// Picks a row's colour: one hue per system and another shade if it syncs.
 fn colour(comparison: &Comparison, row: &Row<'_>) -> usize {
     let system = comparison.systems.iter().position(|system| system == row.system).unwrap_or(0);
-    (2 * system + usize::from(row.durability != crate::workload::Durability::PageCache)) % COLOURS
+    (2 * system + usize::from(matches!(row.durability, Durability::Synced | Durability::FsyncMajority))) % COLOURS
 }
 
 /// Escapes text for HTML content and quoted attributes.

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use crate::compare::goals::evaluate_goals;
 use crate::compare::summary::{Floor, Metric, Row, ratio};
-use crate::compare::{Comparison, WorkloadResults};
+use crate::compare::{Comparison, WorkloadResults, side_by_side};
 use crate::spread::{Spread, cell};
 use crate::workload::{Rate, Workload};
 
@@ -28,7 +28,11 @@ pub(super) fn render(comparison: &Comparison) -> String {
     // Writing to a string cannot fail.
     let _ = writeln!(text, "{}\n", machine(comparison));
     for measured in &comparison.workloads {
-        table(&mut text, comparison, measured);
+        if measured.workload.is_stated {
+            text.push_str(&side_by_side::render(measured));
+        } else {
+            table(&mut text, comparison, measured);
+        }
     }
     let results = evaluate_goals(comparison);
     if !results.is_empty() {
@@ -44,8 +48,10 @@ pub(super) fn render(comparison: &Comparison) -> String {
 /// Describes the test machine in one line.
 pub(super) fn machine(comparison: &Comparison) -> String {
     let rounds = comparison.workloads.iter().flat_map(|measured| measured.rows()).map(|row| row.runs.len()).max();
+    let is_stated = comparison.workloads.iter().any(|measured| measured.workload.is_stated);
+    let role = if is_stated { "Client: " } else { "" };
     format!(
-        "{} CPUs, Linux {}, {}; cells are the median of up to {} runs, with the smallest and largest value",
+        "{role}{} CPUs, Linux {}, {}; cells are the median of up to {} runs, with the smallest and largest value",
         comparison.machine.cpus,
         comparison.machine.kernel,
         comparison.file_system,

@@ -73,7 +73,7 @@ pub(super) struct Row<'a> {
 
 impl Row<'_> {
     pub(super) fn name(&self) -> String {
-        format!("{}, {}", self.system, self.durability)
+        self.durability.label(self.system)
     }
 
     pub(super) fn spread(&self, metric: Metric) -> Option<Spread> {
@@ -190,10 +190,7 @@ pub(super) fn records_per_s(comparison: &Comparison, workload: &str, system: &st
 
 /// Formats a run as one line of progress output.
 pub(super) fn one_line(report: &Report) -> String {
-    let show = |metric: Metric| {
-        let value = metric.of(report).map_or_else(|| "–".to_owned(), crate::spread::number);
-        format!("{value} {}", metric.name())
-    };
+    let show = |metric: Metric| Some(format!("{} {}", crate::spread::number(metric.of(report)?), metric.name()));
     [
         Metric::MbPerS,
         Metric::RecordsPerS,
@@ -203,7 +200,9 @@ pub(super) fn one_line(report: &Report) -> String {
         Metric::CpuPerRequest,
         Metric::RssMb,
     ]
-    .map(show)
+    .into_iter()
+    .filter_map(show)
+    .collect::<Vec<_>>()
     .join(", ")
 }
 

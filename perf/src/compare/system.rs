@@ -3,18 +3,23 @@
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::str::FromStr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
+use goatq_security::client::ClientSecurity;
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 use tempfile::TempDir;
 
-use crate::clock::Clock;
+use crate::clock::{Clock, within};
 use crate::wire::Connection;
 use crate::workload::{Durability, Target};
+use crate::{cluster, security};
 
 /// The interval between connection attempts and between process checks.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// How long a running cluster may take to accept a login and respond.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a broker may take to start serving.
 const START_TIMEOUT: Duration = Duration::from_secs(120);
 /// How long a launcher script may take to exit once its broker is serving.
@@ -34,23 +39,25 @@ impl BrokerKind {
         if name.to_ascii_lowercase().contains("goatq") { Self::Goatq } else { Self::Kafka }
     }
 
-    fn configs(self, durability: Durability) -> (String, String) {
+    fn configs(self, durability: Durability) -> Vec<(String, String)> {
         let (name, value) = match (self, durability) {
+            (_, Durability::Default) => return Vec::new(),
             (Self::Goatq, Durability::PageCache) => ("durability", "page-cache"),
             (Self::Goatq, Durability::Synced) => ("durability", "fsync"),
             (Self::Goatq, Durability::FsyncMajority) => ("durability", "fsync-majority"),
             (Self::Kafka, Durability::PageCache) => ("flush.messages", "9223372036854775807"),
             (Self::Kafka, Durability::Synced | Durability::FsyncMajority) => ("flush.messages", "1"),
         };
-        (name.to_owned(), value.to_owned())
+        vec![(name.to_owned(), value.to_owned())]
     }
 }
 
-/// A broker that is already running: `name=goatq,bootstrap=127.0.0.1:9092,pid=7`.
+/// A broker that is already running: `name=goatq,bootstrap=127.0.0.1:9092,config=client.properties,pid=7`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Running {
     name: String,
     bootstrap: String,
+    config: Option<PathBuf>,
     pids: Vec<u32>,
     kind: BrokerKind,
 }
@@ -60,19 +67,24 @@ impl FromStr for Running {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let (mut name, mut bootstrap, mut pids, mut kind) = (None, None, Vec::new(), None);
+        let mut config = None;
         for field in text.split(',') {
             match field.split_once('=') {
                 Some(("name", value)) => name = Some(value.to_owned()),
                 Some(("bootstrap", value)) => bootstrap = Some(value.to_owned()),
+                Some(("config", value)) => config = Some(PathBuf::from(value)),
                 Some(("pid", value)) => pids.push(value.parse().map_err(|_| format!("pid={value}: not a number"))?),
                 Some(("kind", "goatq")) => kind = Some(BrokerKind::Goatq),
                 Some(("kind", "kafka")) => kind = Some(BrokerKind::Kafka),
-                _ => return Err(format!("{field}: expected name=, bootstrap=, pid= or kind=goatq|kafka")),
+                None if field.contains(':') => {
+                    return Err(format!("{field}: give one address, as bootstrap=HOST:PORT"));
+                }
+                _ => return Err(format!("{field}: expected name=, bootstrap=, config=, pid= or kind=goatq|kafka")),
             }
         }
         let name = name.ok_or("name= is missing")?;
         let kind = kind.unwrap_or_else(|| BrokerKind::of(&name));
-        Ok(Self { bootstrap: bootstrap.ok_or("bootstrap= is missing")?, name, pids, kind })
+        Ok(Self { bootstrap: bootstrap.ok_or("bootstrap= is missing")?, name, config, pids, kind })
     }
 }
 
@@ -102,6 +114,7 @@ pub(crate) struct System {
     pub(crate) bootstrap: String,
     pub(crate) pids: Vec<u32>,
     kind: BrokerKind,
+    security: Arc<ClientSecurity>,
     /// Stops the broker on drop. `None` if it was already running.
     _started: Option<Started>,
 }
@@ -117,8 +130,23 @@ struct Started {
 
 impl System {
     pub(crate) fn running(running: &Running) -> Result<Self> {
-        let Running { name, bootstrap, pids, kind } = running.clone();
-        Ok(Self { name, bootstrap, pids, kind, _started: None })
+        let Running { name, bootstrap, config, pids, kind } = running.clone();
+        let security = match config {
+            Some(path) => Arc::new(ClientSecurity::from_file(&path).with_context(|| name.clone())?),
+            None => security::settings(),
+        };
+        Ok(Self { name, bootstrap, pids, kind, security, _started: None })
+    }
+
+    /// Checks that the cluster accepts the client's settings, and says which one it is.
+    pub(crate) async fn check(&self) -> Result<()> {
+        let Self { name, bootstrap, .. } = self;
+        let asking = async { cluster::metadata(&mut Connection::open(bootstrap).await?, &[]).await };
+        let metadata = within(CONNECT_TIMEOUT, security::scope(&self.security, asking)).await.with_context(|| {
+            format!("cannot use {name} at {bootstrap} (check bootstrap=, and the TLS and SASL settings in config=FILE)")
+        })?;
+        eprintln!("{name} is at {bootstrap}, with cluster id {}", metadata.cluster_id.as_deref().unwrap_or("unknown"));
+        Ok(())
     }
 
     /// Starts a broker in a new directory under `dir` and waits until it responds.
@@ -141,16 +169,18 @@ impl System {
         let mut started = Started { child, pids: Vec::new(), folder };
         started.pids = wait_until_serving(&mut started.child, start, &bootstrap, &output).await?;
         let (name, pids) = (start.name.clone(), started.pids.clone());
-        Ok(Self { kind: BrokerKind::of(&name), name, bootstrap, pids, _started: Some(started) })
+        let security = security::settings();
+        Ok(Self { kind: BrokerKind::of(&name), name, bootstrap, pids, security, _started: Some(started) })
     }
 
     /// Returns the settings that a workload needs to run against this broker.
     pub(crate) fn target(&self, durability: Durability, rate: Option<f64>) -> Target {
         Target {
             bootstrap: self.bootstrap.clone(),
+            security: Arc::clone(&self.security),
             pids: self.pids.clone(),
-            configs: vec![self.kind.configs(durability)],
-            label: format!("{}, {durability}", self.name),
+            configs: self.kind.configs(durability),
+            label: durability.label(&self.name),
             rate,
         }
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::workload::{Durability, Rate, Task, Workload};
+use crate::workload::{Durability, Overrides, Rate, Task, Workload};
 
 const KIB: usize = 1024;
 const GB: u64 = 1_000_000_000;
@@ -51,6 +51,7 @@ fn base(name: &str, about: &str, durabilities: &[Durability], floor: &[&str]) ->
     Workload {
         name: name.to_owned(),
         about: about.to_owned(),
+        is_stated: false,
         task: Task::Produce,
         topics: 1,
         partitions: 12,
@@ -88,6 +89,20 @@ fn unbatched(name: &str, rate: f64, in_flight: u16, durabilities: &[Durability])
         in_flight,
         ..base(name, &about, durabilities, &[ROUND_TRIP])
     }
+}
+
+/// Returns the load that the options state. It lingers as the Java producer does, and its requests hold up to 64 KiB.
+pub(crate) fn stated(options: &Overrides) -> Workload {
+    let mut workload = Workload {
+        is_stated: true,
+        consumers: 1,
+        linger_ms: 5.0,
+        scatter: options.keys.is_some_and(|keys| keys > 0),
+        batch_records: 64 * KIB / options.value_size.unwrap_or(KIB).clamp(1, 64 * KIB),
+        ..base("your-load", "Your load", &[Durability::Default], &[])
+    };
+    options.apply(&mut workload);
+    workload
 }
 
 /// Returns all built-in workloads.
@@ -282,6 +297,15 @@ mod tests {
         for name in WITH_GOALS {
             assert!(names.contains(name), "{name}");
         }
+    }
+
+    #[test]
+    fn a_stated_load_batches_by_size_and_spreads_its_keys() {
+        for (size, records) in [(100, 655), (KIB, 64), (500 * KIB, 1)] {
+            assert_eq!(stated(&Overrides { value_size: Some(size), ..Overrides::default() }).batch_records, records);
+        }
+        assert!(stated(&Overrides { keys: Some(5), ..Overrides::default() }).scatter);
+        assert!(!stated(&Overrides::default()).scatter);
     }
 
     #[test]

@@ -12,6 +12,7 @@ use crate::cluster::Partition;
 use crate::fetch::Reader;
 use crate::payload::stamp_of;
 use crate::run::Run;
+use crate::security;
 use crate::stats::Counts;
 
 /// How long records may take to arrive after the last one was acknowledged.
@@ -120,7 +121,8 @@ pub(crate) async fn read_once(
         Ok(progress.backlog_read(&run))
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    tokio::task::spawn_blocking(move || runtime.block_on(read())).await?
+    let settings = security::settings();
+    tokio::task::spawn_blocking(move || runtime.block_on(security::scope(&settings, read()))).await?
 }
 
 async fn read_backlog(reader: &mut Reader, run: &Run, progress: &Progress, count_new: bool) -> Result<()> {

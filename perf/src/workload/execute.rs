@@ -1,12 +1,16 @@
 //! Runs one workload once against one broker.
 
 use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::hash::{BuildHasher, RandomState};
 use std::io::Write as _;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use futures_util::future::try_join_all;
 use goatq_protocol::record::Compression;
+use goatq_security::client::ClientSecurity;
 
 use crate::args::{ConsumeArgs, FetchArgs, LoadArgs, ProduceArgs, RunArgs};
 use crate::cluster::{self, Partition, TopicSpec};
@@ -14,9 +18,12 @@ use crate::fetch::Reader;
 use crate::produce::{self, Producer};
 use crate::report::Report;
 use crate::run::Run;
+use crate::signals::Signals;
+use crate::wire::Connection;
 use crate::workload::consumers::{BacklogRead, Progress, drain, read_once, tail};
+use crate::workload::topics::CreatedTopics;
 use crate::workload::{Rate, Task, Workload, storm};
-use crate::{clock, consume};
+use crate::{clock, consume, security};
 
 /// Value bytes per backlog batch.
 const BACKLOG_BATCH: usize = 64 << 10;
@@ -27,6 +34,7 @@ const BACKLOG_TIMEOUT: Duration = Duration::from_secs(3600);
 #[derive(Debug, Clone)]
 pub(crate) struct Target {
     pub(crate) bootstrap: String,
+    pub(crate) security: Arc<ClientSecurity>,
     pub(crate) pids: Vec<u32>,
     /// The topic configs that select the durability mode.
     pub(crate) configs: Vec<(String, String)>,
@@ -36,23 +44,34 @@ pub(crate) struct Target {
     pub(crate) rate: Option<f64>,
 }
 
-/// Creates topics, runs the workload on them and deletes them.
-pub(crate) async fn execute(workload: &Workload, target: &Target) -> Result<Report> {
+/// Creates topics and runs the workload on them. Then deletes them, also after a failure or a signal. The run may take
+/// `extra_time` longer than its duration.
+pub(crate) async fn execute(
+    workload: &Workload,
+    target: &Target,
+    extra_time: Duration,
+    signals: &mut Signals,
+) -> Result<Report> {
     let run = workload.run_args(target);
-    let mut configs = target.configs.clone();
-    configs.extend(workload.configs.iter().map(|(name, value)| (name.clone(), value.clone())));
-    // Free the disk space promptly for the next run.
-    configs.push(("file.delete.delay.ms".to_owned(), "1000".to_owned()));
-    let spec = TopicSpec { partitions: workload.partitions, replication_factor: workload.replicas, configs };
-    cluster::create(&target.bootstrap, &run.topic, &spec).await?;
-    let measured = run_workload(workload, target, &run).await;
-    let deleted = cluster::delete(&target.bootstrap, &run.topic).await;
-    let report = measured?;
-    deleted?;
-    Ok(report)
+    let mut topics = CreatedTopics::new(&target.bootstrap);
+    let measuring = async {
+        let brokers_timeout = if workload.is_stated { Duration::ZERO } else { cluster::BROKERS_TIMEOUT };
+        topics.create(&run.topic, &workload.topic_spec(target), brokers_timeout, signals).await?;
+        let limit = run.warm_up + run.duration + extra_time;
+        signals.interruptible(clock::within(limit, Box::pin(run_workload(workload, target, &run)))).await
+    };
+    let measured = security::scope(&target.security, measuring).await;
+    let deleted = security::scope(&target.security, topics.delete(signals)).await;
+    match (measured, deleted) {
+        (measured, Ok(())) => measured,
+        (Ok(_), Err(left)) => Err(left),
+        (Err(error), Err(left)) => bail!("{error:#}; {left:#}"),
+    }
 }
 
 async fn run_workload(workload: &Workload, target: &Target, run: &RunArgs) -> Result<Report> {
+    let metadata =
+        cluster::wait_until_ready(&mut Connection::open(&run.bootstrap).await?, &run.bootstrap, &run.topic).await?;
     // Some brokers create files on a partition's first record. Keep that out of the measurement.
     fill(workload, run, workload.topics as u64 * u64::from(workload.partitions.unsigned_abs()), 1).await?;
     if workload.backlog_bytes > 0 && workload.task != Task::Produce {
@@ -79,6 +98,10 @@ async fn run_workload(workload: &Workload, target: &Target, run: &RunArgs) -> Re
         Task::Produce | Task::Drain | Task::ColdRead => produce_and_consume(workload, target, run, &fetch).await?,
     };
     workload.name.clone_into(&mut report.command);
+    report.option("brokers", metadata.brokers.len());
+    if let Some(partition) = metadata.topics.first().and_then(|topic| topic.partitions.first()) {
+        report.option("replicas", partition.replica_nodes.len());
+    }
     Ok(report)
 }
 
@@ -213,9 +236,22 @@ pub(super) fn connections(count: usize) -> Result<u16> {
 }
 
 impl Workload {
+    fn topic_spec(&self, target: &Target) -> TopicSpec {
+        let mut configs = BTreeMap::new();
+        if !self.is_stated {
+            // Free the disk space promptly for the next run.
+            configs.insert("file.delete.delay.ms".to_owned(), "1000".to_owned());
+        }
+        configs.extend(target.configs.clone());
+        configs.extend(self.configs.clone());
+        TopicSpec { partitions: self.partitions, replication_factor: self.replicas, configs: Vec::from_iter(configs) }
+    }
+
     fn run_args(&self, target: &Target) -> RunArgs {
-        // Never reuse a topic name, because brokers delete topics asynchronously.
-        let topic = format!("perf-{}-{}", self.name, clock::wall_ms());
+        // Never reuse a topic name, because brokers delete topics asynchronously. The random part keeps
+        // concurrent comparisons apart.
+        let random = RandomState::new().hash_one(std::process::id()) as u32;
+        let topic = format!("perf-{}-{}-{random:08x}", self.name, clock::wall_ms());
         let topics =
             (0..self.topics).map(|index| if self.topics > 1 { format!("{topic}-{index}") } else { topic.clone() });
         RunArgs {
@@ -230,7 +266,7 @@ impl Workload {
             scenario: self.name.clone(),
             label: target.label.clone(),
             quiet: true,
-            keep_going: true,
+            keep_going: !self.is_stated,
         }
     }
 

@@ -88,6 +88,7 @@ impl File {
         Ok(Workload {
             name: name.to_owned(),
             about: self.name.unwrap_or_else(|| "OpenMessaging Benchmark".to_owned()),
+            is_stated: false,
             task: if backlog_bytes > 0 { Task::Drain } else { Task::Produce },
             topics: self.topics,
             partitions: self.partitions_per_topic,

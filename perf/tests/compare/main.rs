@@ -2,6 +2,7 @@
 
 #![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "runs programs and reads what they wrote")]
 
+mod stated;
 mod stub;
 
 use std::process::{Command, Output};

@@ -1,6 +1,6 @@
 //! An in-memory broker with just enough of the Kafka protocol for the load generator. Uses one thread per connection.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -19,7 +19,7 @@ use goatq_protocol::message::produce::{PartitionProduceResponse, TopicProduceRes
 use goatq_protocol::message::{
     ApiVersionsResponse, CreateTopicsRequest, CreateTopicsResponse, DeleteTopicsRequest, DeleteTopicsResponse,
     FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse, MetadataRequest, MetadataResponse,
-    ProduceRequest, ProduceResponse, SaslAuthenticateResponse, SaslHandshakeResponse,
+    ProduceRequest, ProduceResponse, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeResponse,
 };
 use goatq_protocol::record::split;
 use goatq_protocol::wire::{Response, Versioned};
@@ -49,6 +49,12 @@ pub(crate) struct State {
     pub(crate) has_renewed_producer: bool,
     /// The configs of every topic ever created.
     pub(crate) configs: Vec<BTreeMap<String, String>>,
+    /// The SASL messages that have arrived.
+    pub(crate) logins: BTreeSet<String>,
+    /// The error code for CreateTopics. The topic exists afterwards in any case.
+    pub(crate) create_error: i16,
+    /// The error code with which DeleteTopics is refused.
+    pub(crate) delete_error: i16,
 }
 
 /// A broker that serves until the test ends.
@@ -107,6 +113,8 @@ impl Stub {
             }
             ApiKey::SaslHandshake => reply(header, &SaslHandshakeResponse::default()),
             ApiKey::SaslAuthenticate => {
+                let request = SaslAuthenticateRequest::from_bytes(body, version)?;
+                self.state().logins.insert(String::from_utf8_lossy(&request.auth_bytes).into_owned());
                 reply(header, &SaslAuthenticateResponse { session_lifetime_ms: 2_000, ..Default::default() })
             }
             ApiKey::Metadata => reply(header, &self.metadata(&MetadataRequest::from_bytes(body, version)?)),
@@ -153,7 +161,11 @@ impl Stub {
                 (config.name.to_string(), config.value.as_ref().map(ToString::to_string).unwrap_or_default())
             });
             state.configs.push(configs.collect());
-            topics.push(CreatableTopicResult { name: topic.name.clone(), ..Default::default() });
+            topics.push(CreatableTopicResult {
+                name: topic.name.clone(),
+                error_code: state.create_error,
+                ..Default::default()
+            });
         }
         CreateTopicsResponse { topics, ..Default::default() }
     }
@@ -161,8 +173,10 @@ impl Stub {
     fn delete(&self, request: &DeleteTopicsRequest) -> DeleteTopicsResponse {
         let mut state = self.state();
         let delete = |name: &bytestring::ByteString| {
-            state.topics.remove(&name[..]);
-            DeletableTopicResult { name: Some(name.clone()), ..Default::default() }
+            if state.delete_error == 0 {
+                state.topics.remove(&name[..]);
+            }
+            DeletableTopicResult { name: Some(name.clone()), error_code: state.delete_error, ..Default::default() }
         };
         DeleteTopicsResponse { responses: request.topic_names.iter().map(delete).collect(), ..Default::default() }
     }
