@@ -21,9 +21,23 @@ if [ "$arch" != "$(uname -m)" ]; then
   export "CARGO_TARGET_${arch^^}_UNKNOWN_LINUX_GNU_RUNNER=${emulator[*]}"
 fi
 
-# Makes a release build, and sets `goatq` to its path.
+# build_release CARGO_OPTION...
 build_release() {
   require_build_tools
-  cargo build --locked --release --package goatq-broker --bin goatq ${cross_target:+--target "$cross_target"}
-  goatq=${CARGO_TARGET_DIR:-target}/$cross_target/release/goatq
+  cargo build --locked --release "$@" ${cross_target:+--target "$cross_target"}
+}
+
+# Sets `goatq`, if it is empty, to a release build. Sets `perf` to the goatq-perf beside it, or else to a release build.
+require_binaries() {
+  local release=${CARGO_TARGET_DIR:-target}/$cross_target/release
+  if [ -z "$goatq" ]; then
+    build_release --package goatq-broker --package goatq-perf --bin goatq --bin goatq-perf
+    goatq=$release/goatq
+  fi
+  perf=$(dirname "$goatq")/goatq-perf
+  if [ ! -x "$perf" ]; then
+    echo "$perf is missing, so a release build of it is made" >&2
+    build_release --package goatq-perf
+    perf=$release/goatq-perf
+  fi
 }

@@ -2,8 +2,9 @@
 """Runs the shell examples of Markdown pages: GOATQ=BINARY check_examples.py PAGE[#PART]...
 
 All `sh` blocks of a page run in order in one shell, in an empty directory, and every command must succeed. `goatq` and
-`./scripts/run` both run BINARY, and `python3` is this interpreter. KAFKA_LIBS lists the folders whose jars the examples
-find in `$KAFKA_HOME/libs`, separated by colons. A comment before a block changes how it runs:
+`./scripts/run` both run BINARY, `goatq-perf` is the one beside it, and `python3` is this interpreter. KAFKA_LIBS lists
+the folders whose jars the examples find in `$KAFKA_HOME/libs`, separated by colons. A comment before a block changes
+how it runs:
 
     <!-- example: server -->        in the background, until the next server block or the end of the page
     <!-- example: background -->    in the background, until the end of the page
@@ -116,6 +117,7 @@ def run_page(page: str, goatq: Path, scratch: Path) -> bool:
     for link in (scratch / "bin/goatq", scratch / "work/scripts/run"):
         link.parent.mkdir(parents=True)
         link.symlink_to(goatq)
+    (scratch / "bin/goatq-perf").symlink_to(goatq.with_name("goatq-perf"))
     script, log = scratch / "examples.sh", scratch / "output"
     script.write_text(PRELUDE + "".join(blocks), encoding="utf-8")
     # The broker would read GOATQ_* and KAFKA_* variables as configuration.

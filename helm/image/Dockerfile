@@ -1,6 +1,6 @@
-# Two images, which run under any uid:
+# Two images, which hold goatq and goatq-perf and run under any uid:
 #
-#   docker build -f helm/image/Dockerfile -t goatq .                        the binary on a distroless base, no shell
+#   docker build -f helm/image/Dockerfile -t goatq .                        on a distroless base, no shell
 #   docker build -f helm/image/Dockerfile --target kafka -t goatq-kafka .   stands in for apache/kafka
 #
 # `docker buildx build --platform linux/amd64,linux/arm64 ...` builds both architectures, with a cross compiler.
@@ -17,9 +17,12 @@ WORKDIR /src
 COPY . .
 # The build context has no .git. For `goatq version`, pass --build-arg SOURCE_COMMIT=$(git rev-parse HEAD).
 ARG SOURCE_COMMIT
-# The path of a binary in the build context, to use instead of compiling one.
+# The path of a binary in the build context, to use instead of compiling one. Put goatq-perf beside it.
 ARG PREBUILT
-RUN if [ -n "$PREBUILT" ]; then install -D "$PREBUILT" /out/goatq; else ARCH=$TARGETARCH packaging/binary /out/goatq; fi
+RUN set -e; if [ -z "$PREBUILT" ]; then ARCH=$TARGETARCH packaging/binary /out/goatq; else \
+      install -D "$PREBUILT" /out/goatq; \
+      install "$(dirname "$PREBUILT")/goatq-perf" /out || echo "warning: this image will have no goatq-perf"; \
+    fi
 # The image's volume, and where compose files for Kafka mount theirs. A new volume takes its mount point's mode.
 WORKDIR /out/directories
 RUN mkdir -p var/lib/goatq var/lib/kafka/data bitnami/kafka/data tmp/kafka-logs tmp/kraft-combined-logs \
@@ -35,7 +38,7 @@ RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates
 COPY helm/image/kafka /opt/goatq
 RUN /opt/goatq/install /
 COPY --from=build /out/directories/ /
-COPY --from=build /out/goatq /usr/local/bin/goatq
+COPY --from=build /out/goatq* /usr/local/bin/
 ENV BASH_ENV=/opt/goatq/bash_env.sh
 USER 1000:1000
 VOLUME /var/lib/goatq
@@ -49,7 +52,7 @@ LABEL org.opencontainers.image.title="goatQ" \
       org.opencontainers.image.description="A log broker that speaks the Kafka protocol" \
       org.opencontainers.image.licenses="Apache-2.0"
 COPY --from=build /out/directories/ /
-COPY --from=build /out/goatq /usr/local/bin/goatq
+COPY --from=build /out/goatq* /usr/local/bin/
 USER 65532:65532
 VOLUME /var/lib/goatq
 EXPOSE 9092 9644

@@ -37,6 +37,7 @@ def test_any_user_can_serve_and_stop(image: str, user: str) -> None:
         wait_until("the node serves", lambda: "Stop it" in run("podman", "logs", container), seconds=60)
         if image == PLAIN:
             run("podman", "exec", container, "goatq", "topic", "create", "orders")
+        assert run("podman", "exec", container, "goatq-perf", "--version").startswith("goatq-perf ")
         transact("127.0.0.1:9092")
         run("podman", "stop", "--time=60", container)
         assert run("podman", "inspect", "--format={{.State.ExitCode}}", container) == "0\n"

@@ -37,7 +37,7 @@ def push_goatq(tag: str, binary: str, chart: Path = CHART) -> None:
     stage = re.split(r"(?m)^FROM .*", (chart / "image/Dockerfile").read_text())[-1].replace("--from=build ", "")
     with tempfile.TemporaryDirectory() as directory:
         context = Path(directory)
-        for path in {"base/etc", "base/tmp", "base/var/lib/goatq", *re.findall(r"out/\S+", stage)} - {"out/goatq"}:
+        for path in {"base/etc", "base/tmp", "base/var/lib/goatq", *re.findall(r"out/[\w/]+", stage)} - {"out/goatq"}:
             (context / path).mkdir(parents=True)
         run("strip", "-o", context / "out/goatq", binary)
         run("cp", "--dereference", "--parents", *re.findall(r"/\S+", run("ldd", binary)), context / "base")
