@@ -153,11 +153,11 @@ impl Admin {
     }
 
     /// Returns `None` if the log no longer has the record.
-    async fn record_at(&self, &Origin { ref topic, partition, offset }: &Origin) -> Result<Option<ConsumedRecord>> {
+    pub(crate) async fn record_at(&self, topic: &str, partition: i32, offset: i64) -> Result<Option<ConsumedRecord>> {
         self.retrying(|| async {
             let next = BTreeMap::from([(partition, offset)]);
             let mut cursor =
-                Cursor { topic: topic.clone(), topic_id: None, read_committed: false, next, end: BTreeMap::new() };
+                Cursor { topic: topic.to_owned(), topic_id: None, read_committed: false, next, end: BTreeMap::new() };
             let mut records = self.fetch(&mut cursor, FetchLimits { max_records: 1, max_bytes: 1, ..LIMITS }).await?;
             if cursor.next.get(&partition) == Some(&offset) {
                 let about = format!("offset {offset} of partition {topic}-{partition}");
@@ -252,7 +252,7 @@ impl Redrive<'_> {
         let mut has_record = letter.key.is_some() || letter.value.is_some() || !only_context;
         if !has_record
             && is_allowed
-            && let Some(record) = self.admin.record_at(&origin).await?
+            && let Some(record) = self.admin.record_at(&origin.topic, origin.partition, origin.offset).await?
             && record.timestamp <= letter.timestamp.saturating_add(MAX_CLOCK_ERROR_MS)
         {
             (letter.key, letter.value, has_record) = (record.key, record.value, true);

@@ -1,20 +1,16 @@
 //! Sends a stored record again. What the user does not change keeps its bytes, because it never passes through text.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use bytes::Bytes;
 use goatq_config::queue::headers::MESSAGE_ID;
 use serde::Serialize;
 
-use crate::consume::{ConsumedRecord, FetchLimits};
+use crate::consume::ConsumedRecord;
 use crate::offsets::Position;
 use crate::produce::{NewRecord, Produced};
 use crate::schemas::codec::{Decoder, Part};
 use crate::{Admin, AdminError, ErrorKind, Result, single};
-
-/// How long a fetch waits for a record that the broker must load from remote storage.
-const LOAD_WAIT: Duration = Duration::from_secs(2);
 
 /// A stored record, and the copy to send.
 pub struct Resend<'a> {
@@ -34,28 +30,18 @@ pub struct Resent {
 impl Admin {
     /// Reads the record at exactly this offset, and makes a copy of it.
     pub async fn begin_resend<'a>(&'a self, topic: &'a str, partition: i32, offset: i64) -> Result<Resend<'a>> {
-        let original = self.record_at(topic, partition, offset).await?;
+        let is_past_end = self.seek(topic, &[partition], Position::Offset(offset), false).await?.at_end();
+        let found = if is_past_end { None } else { self.record_at(topic, partition, offset).await? };
+        let original = found.ok_or_else(|| {
+            let cause =
+                if is_past_end { "the log ends before it" } else { "retention or compaction may have removed it" };
+            AdminError::new(
+                ErrorKind::NotFound,
+                format!("{topic}-{partition} has no record at offset {offset}; {cause}"),
+            )
+        })?;
         let ConsumedRecord { timestamp, key, value, headers, .. } = original.clone();
         Ok(Resend { admin: self, topic, original, copy: NewRecord { partition: None, timestamp, key, value, headers } })
-    }
-
-    async fn record_at(&self, topic: &str, partition: i32, offset: i64) -> Result<ConsumedRecord> {
-        let mut cursor = self.seek(topic, &[partition], Position::Offset(offset), false).await?;
-        let mut backoff = self.backoff();
-        while cursor.next.get(&partition) == Some(&offset) && !cursor.at_end() {
-            // The broker waits only for a cursor without known ends.
-            cursor.end.clear();
-            let limits = FetchLimits { max_records: 1, max_bytes: 1, wait: LOAD_WAIT };
-            if let Some(record) = self.fetch(&mut cursor, limits).await?.pop_if(|record| record.offset == offset) {
-                return Ok(record);
-            }
-            let message = format!("the leader of {topic}-{partition} has not loaded offset {offset} yet; try again");
-            backoff.after(AdminError::new(ErrorKind::Unreachable, message)).await?;
-        }
-        let message = format!(
-            "{topic}-{partition} has no record at offset {offset}; retention or compaction may have removed it"
-        );
-        Err(AdminError::new(ErrorKind::NotFound, message))
     }
 }
 

@@ -52,8 +52,12 @@ pub(crate) fn readable_json(bytes: &[u8]) -> Cow<'_, [u8]> {
     if !starts_like_json(bytes) || !bytes.contains(&b'\\') {
         return bytes.into();
     }
-    let is_invisible = |it| matches!(it, '\u{a0}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202f}' | '\u{2060}'..='\u{206f}' | '\u{feff}');
     unescape(bytes, |it| it.is_control() || "\"\\/".contains(it) || is_invisible(it)).into()
+}
+
+fn is_invisible(character: char) -> bool {
+    let ranges = ['\u{200b}'..='\u{200f}', '\u{2028}'..='\u{202f}', '\u{2060}'..='\u{206f}'];
+    "\u{a0}\u{feff}".contains(character) || ranges.iter().any(|range| range.contains(&character))
 }
 
 /// Replaces each of JSON's escapes by its character, unless that `stays_escaped`. The bytes need not be JSON.
