@@ -3,7 +3,7 @@ import { url } from "./api";
 import type { Fields } from "./components/forms";
 import { dateTime } from "./format";
 
-const FIELDS = ["position", "at", "until", "partition", "isolation", "filter", "where"];
+const FIELDS = ["position", "at", "until", "partition", "isolation", "filter", "where", "key_type", "value_type"];
 
 const isTime = (name: string, position: string | null) =>
   name === "until" || (name === "at" && position === "timestamp");

@@ -7,8 +7,8 @@ export function download(parts: BlobPart[], name: string) {
   URL.revokeObjectURL(href);
 }
 
-/** Returns the line that `goatq topic consume --json --decode` prints. */
-export function jsonLine({ decoded_key: key, decoded_value: value, ...record }: KafkaRecord) {
+/** Returns the line that `goatq topic consume --json --decode` prints with the same types. */
+export function jsonLine({ decoded_key: key, decoded_value: value, typed_key, typed_value, ...record }: KafkaRecord) {
   let line = JSON.stringify(record).slice(0, -1);
   for (const [part, decoded] of Object.entries({ key, value })) {
     if (!decoded) continue;
@@ -16,5 +16,8 @@ export function jsonLine({ decoded_key: key, decoded_value: value, ...record }: 
     // The JSON goes in as text, because parsing would round 64-bit numbers.
     line += decoded.error ? `,"${part}_error":${JSON.stringify(decoded.error)}` : `,"${part}_json":${decoded.json}`;
   }
+  for (const [part, typed] of Object.entries({ key: typed_key, value: typed_value }))
+    for (const [name, field] of Object.entries(typed ?? {}))
+      if (field !== null) line += `,"${part}_${name}":${JSON.stringify(field)}`;
   return `${line}}\n`;
 }

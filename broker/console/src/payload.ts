@@ -1,9 +1,10 @@
 // Converts record keys, values and headers to and from text.
-import type { Decoded, Payload } from "./types";
+import type { Decoded, Payload, Typed } from "./types";
 
 export const FORMATS = ["Auto", "JSON", "Text", "Hex"] as const;
 export type Format = (typeof FORMATS)[number];
 
+const PREVIEW_BYTES = 300;
 const MAX_INDENT = 32;
 /** About as many characters fit in a cell. */
 const VISIBLE_CHARACTERS = 60;
@@ -15,7 +16,7 @@ export function toBytes(payload: NonNullable<Payload>, limit = Infinity): Uint8A
   return Uint8Array.from(atob(payload.base64.slice(0, limit * 4)).slice(0, limit), (c) => c.charCodeAt(0));
 }
 
-const hex = (data: Uint8Array) => Array.from(data, (byte) => byte.toString(16).padStart(2, "0")).join(" ");
+export const hex = (data: Uint8Array) => Array.from(data, (byte) => byte.toString(16).padStart(2, "0")).join(" ");
 
 export function fromHex(text: string): Payload {
   const digits = text.replace(/\s|0x/gi, "");
@@ -33,23 +34,54 @@ export function hexDump(data: Uint8Array): string {
   return lines.join("\n");
 }
 
+export const isText = (text: string) => !/(?![\t\r\n])\p{Cc}/u.test(text);
+
 export function showsAsHex(payload: Payload, format: Format): boolean {
   if (format !== "Auto") return format === "Hex";
-  return typeof payload !== "string" || /(?![\t\r\n])\p{Cc}/u.test(payload.slice(0, 200));
+  return typeof payload !== "string" || !isText(payload.slice(0, 200));
 }
 
-/** Returns the JSON that replaces a payload. The formats Text and Hex show the original bytes. */
-export const decodedJson = (decoded: Decoded | undefined, format: Format) =>
-  format === "Auto" || format === "JSON" ? (decoded?.json ?? null) : null;
+/** The formats Text and Hex show the original bytes. */
+export const decodes = (format: Format) => format === "Auto" || format === "JSON";
 
-/** Returns the start of a payload, or the text around a later match, for a table cell. */
-export function preview(payload: NonNullable<Payload>, format: Format, pattern?: RegExp): string {
-  if (pattern && typeof payload === "string" && !showsAsHex(payload, format)) {
-    const at = payload.search(pattern);
-    if (at > VISIBLE_CHARACTERS) return `…${preview(payload.slice(at - CHARACTERS_BEFORE_MATCH), "Text")}`;
-  }
-  const data = toBytes(payload, 300);
-  return showsAsHex(payload, format) ? hex(data) : new TextDecoder().decode(data);
+const ESCAPES = /\\u[dD][89abAB][\da-fA-F]{2}\\u[dD][c-fC-F][\da-fA-F]{2}|\\u[\da-fA-F]{4}|\\\\/g;
+/** The node's search has the same rule, in `shown.rs`. */
+const STAYS_ESCAPED = /["\\/\p{Cc}\p{Cs}\u00a0\u200b-\u200f\u2028-\u202f\u2060-\u206f\ufeff]/u;
+
+/** Replaces an escape such as \u00fc in JSON, unless JSON needs it or its character is invisible. */
+function readableJson(text: string) {
+  if (!/^\ufeff?[ \t\r\n]*[{["]/.test(text)) return text;
+  return text.replace(ESCAPES, (escape) => {
+    const character: string = JSON.parse(`"${escape}"`);
+    return STAYS_ESCAPED.test(character) ? escape : character;
+  });
+}
+
+/** Returns what a reader sees in place of a payload. */
+export function readable(payload: Payload, format: Format, decoded?: Decoded, typed?: Typed): Payload {
+  if (!decodes(format)) return payload;
+  if (decoded?.json) return readableJson(decoded.json);
+  const text = typed?.text ?? payload;
+  // Hex always shows the original bytes.
+  return typeof text === "string" && !showsAsHex(text, format) ? readableJson(text) : payload;
+}
+
+/** Returns where a table cell begins, so that it shows the first match. */
+export function previewStart(text: string, format: Format, pattern?: RegExp) {
+  const at = pattern && !showsAsHex(text, format) ? text.search(pattern) : 0;
+  if (at <= VISIBLE_CHARACTERS) return 0;
+  const start = at - CHARACTERS_BEFORE_MATCH;
+  return /[\udc00-\udfff]/.test(text.charAt(start)) ? start - 1 : start;
+}
+
+/** Decodes the start of a payload, without a last character that is incomplete. */
+export const leadingText = (data: Uint8Array, limit: number) =>
+  new TextDecoder().decode(data.subarray(0, limit), { stream: data.length > limit });
+
+/** Returns the start of a payload, for a table cell. */
+export function preview(payload: NonNullable<Payload>, format: Format): string {
+  const data = toBytes(payload, PREVIEW_BYTES + 1);
+  return showsAsHex(payload, format) ? hex(data) : leadingText(data, PREVIEW_BYTES);
 }
 
 export interface Token {

@@ -19,6 +19,10 @@ export interface Search {
   backward?: boolean;
   filter: string;
   where: string;
+  /** Whether `filter` has only the start of the user's text. */
+  isShortened: boolean;
+  key_type?: string;
+  value_type?: string;
   read_committed: boolean;
 }
 
@@ -41,8 +45,9 @@ export const hasFilter = ({ filter, where }: Search) => Boolean(filter || where)
 
 const length = (payload: Payload) => (typeof payload === "string" ? payload : (payload?.base64 ?? "")).length;
 
-function size({ key, value, headers, decoded_key, decoded_value }: KafkaRecord) {
-  const payloads = [key, value, decoded_key?.json, decoded_value?.json, ...headers.map((header) => header.value)];
+function size({ key, value, headers, decoded_key, decoded_value, typed_key, typed_value }: KafkaRecord) {
+  const texts = [decoded_key?.json, decoded_value?.json, typed_key?.text, typed_value?.text];
+  const payloads = [key, value, ...texts, ...headers.map((header) => header.value)];
   return payloads.reduce((total, payload) => total + length(payload ?? null), 0);
 }
 
@@ -74,7 +79,7 @@ function tailStart(search: Search, page?: Results) {
 function fetchPage(topic: string, { search, mode }: Read, earlier: Results | undefined, signal: AbortSignal) {
   const start = mode === "tail" ? tailStart(search, earlier) : { cursor: earlier?.cursor };
   const route = hasFilter(search) ? "records/search" : "records/read";
-  const body = { ...search, ...start, limit: PAGE_RECORDS, decode: true };
+  const body = { ...search, ...start, isShortened: undefined, limit: PAGE_RECORDS, decode: true, guess_types: true };
   return call<RecordPage>("POST", url(route, { topic }), body, signal);
 }
 

@@ -126,6 +126,21 @@ export interface Decoded {
   error: Failure | null;
 }
 
+export type Part = "key" | "value";
+
+/** A key or value that was read as a type such as `long`. It has either `text` or `error`. */
+export interface Typed {
+  type: string;
+  text: string | null;
+  error: Failure | null;
+}
+
+export interface Resent {
+  partition: number;
+  offset: number;
+  warning: string | null;
+}
+
 export interface KafkaRecord {
   partition: number;
   offset: number;
@@ -135,6 +150,8 @@ export interface KafkaRecord {
   headers: { key: string; value: Payload }[];
   decoded_key?: Decoded;
   decoded_value?: Decoded;
+  typed_key?: Typed;
+  typed_value?: Typed;
 }
 
 export interface RecordPage {

@@ -183,9 +183,9 @@ test("a search is kept in the URL, and its matches are marked", async () => {
   const link = tab.page.url();
   await tab.page.reload();
   await tab.see("1 record of 55 read");
-  assert.deepEqual(await tab.page.locator("mark").allTextContents(), ['"n":7', "M\\u00fcller"]);
+  assert.deepEqual(await tab.page.locator("mark").allTextContents(), ['"n":7', "Müller"]);
   await tab.screenshot("marked");
-  await tab.press(event(7).value);
+  await tab.press(`{"n":7,"customer":{"name":"Müller"}}`);
   await tab.page.locator("dialog mark", { hasText: "ller" }).waitFor();
   await tab.press("Close");
   await tab.press("Search");

@@ -21,10 +21,11 @@ const escaped = (text: string) =>
 
 /** Matches the text also behind JSON's escapes, and in indented JSON. */
 function textPattern(text: string) {
-  return text.replace(/\\+|[,:{[] *|[^]/gu, (part) => {
+  return (text.trim() || text).replace(/ +/g, " ").replace(/\\+|[,:{[] *| *[}\]]|[^]/gu, (part) => {
     if (part.startsWith("\\")) return String.raw`\\{1,16}`;
     if (/^[,:{[]/.test(part)) return String.raw`${literal(part.trim())}\s*`;
-    if ("}]".includes(part)) return String.raw`(?:\n *)?${literal(part)}`;
+    if (/[}\]]$/.test(part)) return String.raw`\s{0,80}${literal(part.trim())}`;
+    if (part === " ") return String.raw`\s{1,80}`;
     const escapes = [...new Set([part.toLowerCase(), part.toUpperCase()])].map(escaped);
     return `(?:${`"/`.includes(part) ? String.raw`\\{0,7}` : ""}${[literal(part), ...escapes].join("|")})`;
   });

@@ -5,7 +5,7 @@ import { Action, Form } from "../components/forms";
 import { Badge, Card, Empty, Loaded } from "../components/layout";
 import { number, Table, text } from "../components/table";
 import { dateTime, plural } from "../format";
-import { preview } from "../payload";
+import { preview, readable } from "../payload";
 import { right, useAllowed } from "../rights";
 import type { DeadLetter, DeadLetterPage, Payload, Queue, RedriveTotals } from "../types";
 
@@ -13,7 +13,7 @@ import type { DeadLetter, DeadLetterPage, Payload, Queue, RedriveTotals } from "
 const MAX_PER_CALL = 50;
 
 const id = ({ partition, offset }: DeadLetter) => `${partition}/${offset}`;
-const shown = (payload: Payload) => (payload === null ? null : preview(payload, "Auto"));
+const shown = (payload: Payload) => (payload === null ? null : preview(readable(payload, "Auto") ?? "", "Auto"));
 
 /** A redrive reads and writes a topic of the queue, and the topic that holds its progress. */
 const redriveNeeds = ({ topics, dead_letter_topic }: Queue) =>

@@ -1,6 +1,7 @@
 // The message browser.
 import { useEffect, useMemo, useState } from "preact/hooks";
 import { savedSearch, saveSearch } from "../address";
+import { TypeOptions } from "../components/data-types";
 import { Field, type Fields, fieldsOf } from "../components/forms";
 import { Highlight, highlightOf } from "../components/highlight";
 import { Alert, Badge, Card, Empty, ErrorState, Loading } from "../components/layout";
@@ -8,16 +9,28 @@ import { PositionFields, positionOf, timePosition } from "../components/position
 import { Table, text } from "../components/table";
 import { download, jsonLine } from "../download";
 import { count, dateTime, plural } from "../format";
+import { MAX_FILTER_BYTES, searchText } from "../pasted";
 import type { Format } from "../payload";
 import { hasFilter, lookback, PAGE_RECORDS, type Read, type Results, type Search, useRecords } from "../reader";
 import { right, useAllowed } from "../rights";
-import type { KafkaRecord } from "../types";
+import type { KafkaRecord, Part } from "../types";
 import { FormatPicker, Preview, RecordDialog } from "./record";
 
 function searchOf(field: Fields, partitionCount: number): Search {
   const partitions = field("partition") ? [Number(field("partition"))] : [];
-  const [position, filter, where] = [positionOf(field), field("filter"), field("where").trim()];
-  const search = { partitions, position, filter, where, read_committed: field("isolation") === "committed" };
+  const position = positionOf(field);
+  const where = field("where").trim();
+  const { filter, isShortened } = searchText(field("filter"));
+  const search = {
+    partitions,
+    position,
+    filter,
+    isShortened,
+    where,
+    read_committed: field("isolation") === "committed",
+    key_type: field("key_type") || undefined,
+    value_type: field("value_type") || undefined,
+  };
   if (filter || where || field("until")) {
     const until = field("until") ? timePosition(field("until")) : "end";
     return position === "end" ? { ...search, position: "start", until, backward: true } : { ...search, until };
@@ -80,6 +93,27 @@ function Download({ topic, records }: { topic: string; records: KafkaRecord[] })
   return <button onClick={() => download(lines(), `${topic}.jsonl`)}>Download {count(records.length)}</button>;
 }
 
+function TypeField({ label, part, initial }: { label: string; part: Part; initial: Fields }) {
+  const [type, setType] = useState(initial(`${part}_type`));
+  return (
+    <Field label={label}>
+      <select
+        name={`${part}_type`}
+        value={type}
+        onChange={({ currentTarget }) => {
+          setType(currentTarget.value);
+          currentTarget.form?.requestSubmit();
+        }}
+      >
+        <option value="">Detect</option>
+        <option>string</option>
+        <option>hex</option>
+        <TypeOptions part={part} />
+      </select>
+    </Field>
+  );
+}
+
 function RecordTable({
   records,
   format,
@@ -109,14 +143,14 @@ function RecordTable({
         {
           title: "Key",
           class: "key",
-          cell: (row) => <Preview payload={row.key} decoded={row.decoded_key} format={format} />,
+          cell: (row) => <Preview payload={row.key} decoded={row.decoded_key} typed={row.typed_key} format={format} />,
         },
         {
           title: "Value",
           class: "fill",
           cell: (row) => (
             <button title="Show the record" onClick={() => open(row)}>
-              <Preview payload={row.value} decoded={row.decoded_value} format={format} />
+              <Preview payload={row.value} decoded={row.decoded_value} typed={row.typed_value} format={format} />
             </button>
           ),
         },
@@ -200,6 +234,8 @@ export function Messages({
             </option>
           </select>
         </Field>
+        <TypeField label="Key type" part="key" initial={initial} />
+        <TypeField label="Value type" part="value" initial={initial} />
         <div class="row filters">
           <Field label="Contains">
             <input
@@ -254,6 +290,11 @@ export function Messages({
             </div>
           </div>
         </>
+      )}
+      {read.search.isShortened && (
+        <p role="status" class="notice warn">
+          The search uses the first {count(MAX_FILTER_BYTES)} bytes of the text.
+        </p>
       )}
       {page && page.unchecked > 0 && <Unchecked page={page} />}
       {page && <MissingFields page={page} />}

@@ -1,43 +1,63 @@
 import { useState } from "preact/hooks";
 import { call, url } from "../api";
+import { TypeOptions } from "../components/data-types";
 import { Action, Field, type Fields, Form, optionalNumber, pairs } from "../components/forms";
 import { fromHex } from "../payload";
 import { right } from "../rights";
-
-type Part = "key" | "value";
+import type { Part } from "../types";
 
 const ENCODINGS = {
-  key: { text: "text", hex: "hex", schema: "JSON with a schema" },
+  key: { text: "text", hex: "hex", schema: "JSON with a schema", tombstone: "null" },
   value: { text: "text", hex: "hex", schema: "JSON with a schema", tombstone: "tombstone" },
 };
 
-function payload(field: Fields, part: Part) {
-  const [text, encoding] = [field(part), field(`${part}-encoding`)];
-  if (encoding === "tombstone" || (part === "key" && !text)) return null;
-  if (encoding !== "schema") return encoding === "hex" ? fromHex(text) : text;
+export function payload(field: Fields, part: Part, text = field(part)) {
+  const encoding = field(`${part}-encoding`);
+  if (encoding === "tombstone") return null;
+  if (encoding === "text") return text;
+  if (encoding === "hex") return fromHex(text);
+  if (encoding !== "schema") return { text, type: encoding };
   return {
     json: text,
-    subject: field(`${part}-subject`) || null,
+    subject: field(`${part}-subject`) || field(`${part}-schema`) || null,
     version: optionalNumber(field(`${part}-version`)),
     message: field(`${part}-message`).trim() || null,
   };
 }
 
+interface EncodingProps {
+  topic: string;
+  part: Part;
+  encoding: string;
+  setEncoding: (encoding: string) => void;
+  /** Whether there is an original, whose schema applies unless the user selects another. */
+  hasSchema?: boolean;
+}
+
 /** Asks how to encode the key or the value, and with which schema. */
-function EncodingFields({ topic, part }: { topic: string; part: Part }) {
-  const [encoding, setEncoding] = useState("text");
+export function EncodingFields({ topic, part, encoding, setEncoding, hasSchema }: EncodingProps) {
+  const [keepsSchema, setKeepsSchema] = useState(hasSchema ?? false);
   return (
     <div class="columns">
       <Field label={`Send the ${part} as`}>
-        <select name={`${part}-encoding`} onChange={(event) => setEncoding(event.currentTarget.value)}>
+        <select name={`${part}-encoding`} value={encoding} onChange={(event) => setEncoding(event.currentTarget.value)}>
           {Object.entries(ENCODINGS[part]).map(([name, label]) => (
             <option key={name} value={name}>
               {label}
             </option>
           ))}
+          <TypeOptions part={part} />
         </select>
       </Field>
-      {encoding === "schema" && (
+      {encoding === "schema" && hasSchema && (
+        <Field label="Schema">
+          <select name={`${part}-schema`} onChange={(event) => setKeepsSchema(!event.currentTarget.value)}>
+            <option value="">The record's</option>
+            <option value={`${topic}-${part}`}>Another</option>
+          </select>
+        </Field>
+      )}
+      {encoding === "schema" && !keepsSchema && (
         <>
           <Field label="Subject">
             <input name={`${part}-subject`} placeholder={`${topic}-${part}`} autocomplete="off" />
@@ -54,11 +74,16 @@ function EncodingFields({ topic, part }: { topic: string; part: Part }) {
   );
 }
 
+function NewEncoding({ topic, part }: { topic: string; part: Part }) {
+  const [encoding, setEncoding] = useState("text");
+  return <EncodingFields {...{ topic, part, encoding, setEncoding }} />;
+}
+
 export function Produce({ topic, partitions }: { topic: string; partitions: number }) {
   const submit = async (field: Fields) => {
     const record = {
       partition: optionalNumber(field("partition")),
-      key: payload(field, "key"),
+      key: field("key") ? payload(field, "key") : null,
       value: payload(field, "value"),
       headers: pairs(field("headers")).map(([key, value]) => ({ key, value })),
     };
@@ -72,11 +97,11 @@ export function Produce({ topic, partitions }: { topic: string; partitions: numb
         <Field label="Key">
           <input name="key" placeholder="None" autocomplete="off" />
         </Field>
-        <EncodingFields topic={topic} part="key" />
+        <NewEncoding topic={topic} part="key" />
         <Field label="Value">
           <textarea name="value" rows={5} />
         </Field>
-        <EncodingFields topic={topic} part="value" />
+        <NewEncoding topic={topic} part="value" />
         <div class="columns">
           <Field label="Headers, one per line">
             <textarea name="headers" rows={2} placeholder="name=value" />

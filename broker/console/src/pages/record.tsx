@@ -1,14 +1,28 @@
 // Shows one record.
 import { useContext, useMemo, useState } from "preact/hooks";
 import { Code } from "../components/code";
-import { Dialog } from "../components/forms";
+import { Allowed, Dialog } from "../components/forms";
 import { Highlight, Marked } from "../components/highlight";
 import { Badge } from "../components/layout";
 import { SchemaLink } from "../components/links";
 import { download } from "../download";
 import { bytes, dateTime, sentence } from "../format";
-import { decodedJson, type Format, FORMATS, hexDump, isJson, preview, showsAsHex, toBytes } from "../payload";
-import type { Decoded, KafkaRecord, Payload } from "../types";
+import {
+  decodes,
+  type Format,
+  FORMATS,
+  hexDump,
+  isJson,
+  leadingText,
+  preview,
+  previewStart,
+  readable,
+  showsAsHex,
+  toBytes,
+} from "../payload";
+import { right } from "../rights";
+import type { Decoded, KafkaRecord, Payload, Typed } from "../types";
+import { ResendForm } from "./resend";
 
 const MAX_SHOWN_BYTES = 100_000;
 const MAX_SHOWN_HEADERS = 200;
@@ -28,22 +42,28 @@ export function FormatPicker({ format, set }: { format: Format; set: (format: Fo
 interface PayloadProps {
   payload: Payload;
   decoded?: Decoded;
+  typed?: Typed;
   format: Format;
 }
 
-export function Preview({ payload, decoded, format }: PayloadProps) {
-  const shown = decodedJson(decoded, format) ?? payload;
+export function Preview({ payload, decoded, typed, format }: PayloadProps) {
+  const shown = useMemo(() => readable(payload, format, decoded, typed), [payload, format, decoded, typed]);
   const pattern = useContext(Highlight);
   if (!shown) return <em class="muted">{shown === null ? "null" : "empty"}</em>;
+  const start = typeof shown === "string" ? previewStart(shown, format, pattern) : 0;
+  const text = typeof shown === "string" && start > 0 ? preview(shown.slice(start), "Text") : preview(shown, format);
   return (
     <>
-      {decoded?.error && (
+      {(decoded ?? typed)?.error && (
         <>
           <Badge tone="warn">Not decoded</Badge>{" "}
         </>
       )}
-      <code>
-        <Marked tokens={[{ text: preview(shown, format, pattern) }]} />
+      <code
+        class={start > 0 ? "continued" : undefined}
+        data-type={typed?.text && decodes(format) ? typed.type : undefined}
+      >
+        <Marked tokens={[{ text }]} />
       </code>
     </>
   );
@@ -53,7 +73,7 @@ export function Preview({ payload, decoded, format }: PayloadProps) {
 function excerpt(payload: Payload, format: Format) {
   const data = toBytes(payload ?? "", MAX_SHOWN_BYTES + 1);
   const shown = data.subarray(0, MAX_SHOWN_BYTES);
-  const text = showsAsHex(payload, format) ? hexDump(shown) : new TextDecoder().decode(shown);
+  const text = showsAsHex(payload, format) ? hexDump(shown) : leadingText(data, MAX_SHOWN_BYTES);
   if (shown.length < data.length) return { text, remark: `, first ${bytes(shown.length)} shown` };
   return { text, remark: format === "JSON" && !isJson(text) ? ", not JSON" : "" };
 }
@@ -62,17 +82,20 @@ function PayloadView({
   title,
   payload,
   decoded,
+  typed,
   subject = "",
   format,
 }: PayloadProps & { title: string; subject?: string }) {
   const data = useMemo(() => toBytes(payload ?? ""), [payload]);
-  const shown = decodedJson(decoded, format) ?? payload;
+  const shown = useMemo(() => readable(payload, format, decoded, typed), [payload, format, decoded, typed]);
+  const error = (decoded ?? typed)?.error;
   const { text, remark } = excerpt(shown, format);
   return (
     <section aria-label={title}>
       <div class="row">
         <h3>{title}</h3>
         {decoded && <SchemaLink id={decoded.schema_id} subject={subject} />}
+        {typed?.text && <Badge>{typed.type}</Badge>}
         {shown ? (
           <>
             <span class="muted">
@@ -87,7 +110,7 @@ function PayloadView({
           <Preview payload={payload} format={format} />
         )}
       </div>
-      {decoded?.error && <p class="notice warn">Not decoded. {sentence(decoded.error.message)}</p>}
+      {error && <p class="notice warn">Not decoded. {sentence(error.message)}</p>}
       {shown && <Code text={text} plain={format === "Text"} />}
     </section>
   );
@@ -105,17 +128,35 @@ export function RecordDialog({
   onClose: () => void;
 }) {
   const [format, setFormat] = useState(initialFormat);
+  const [isSending, setSending] = useState(false);
+  if (isSending)
+    return (
+      <Dialog
+        key="resend"
+        title={`Send offset ${record.offset} of ${topic}-${record.partition} again`}
+        wide
+        onClose={onClose}
+      >
+        <ResendForm topic={topic} record={record} />
+      </Dialog>
+    );
   return (
     <Dialog title={`Partition ${record.partition}, offset ${record.offset}`} wide onClose={onClose}>
       <div class="stack">
         <div class="row spread">
           <span class="muted">{dateTime(record.timestamp)}</span>
-          <FormatPicker format={format} set={setFormat} />
+          <div class="row">
+            <Allowed needs={[right("write", "topic")]}>
+              <button onClick={() => setSending(true)}>Send again</button>
+            </Allowed>
+            <FormatPicker format={format} set={setFormat} />
+          </div>
         </div>
         <PayloadView
           title="Key"
           payload={record.key}
           decoded={record.decoded_key}
+          typed={record.typed_key}
           subject={`${topic}-key`}
           format={format}
         />
@@ -123,6 +164,7 @@ export function RecordDialog({
           title="Value"
           payload={record.value}
           decoded={record.decoded_value}
+          typed={record.typed_value}
           subject={`${topic}-value`}
           format={format}
         />

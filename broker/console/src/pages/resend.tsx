@@ -1,0 +1,137 @@
+// Sends a shown record again. The request has only the edits: the node copies the rest from the log.
+import { useMemo, useState } from "preact/hooks";
+import { call, url } from "../api";
+import { Field, type Fields, Form, optionalNumber, pairs } from "../components/forms";
+import { hex, isText, preview, toBytes } from "../payload";
+import type { KafkaRecord, Part, Resent } from "../types";
+import { EncodingFields, payload } from "./produce";
+
+/** A text box with more would stall the page. */
+const MAX_EDITED_CHARACTERS = 1 << 20;
+const MAX_LISTED_HEADERS = 200;
+
+/** A key or value as the form first has it. */
+interface Draft {
+  text: string;
+  encoding: string;
+  /** A text box turns each line end into a line feed. */
+  hasCrLf?: boolean;
+  isTooLarge?: boolean;
+}
+
+function wholeDraft(record: KafkaRecord, part: Part): Draft {
+  const original = record[part];
+  const json = record[`decoded_${part}`]?.json;
+  const typed = record[`typed_${part}`];
+  if (original === null) return { text: "", encoding: "tombstone" };
+  if (json) return { text: json, encoding: "schema" };
+  const text = typed?.text ?? original;
+  if (typeof text === "string" && isText(text)) {
+    const encoding = typed?.text && typed.type !== "string" ? typed.type : "text";
+    if (!text.includes("\r")) return { text, encoding };
+    if (!/\r(?!\n)|(?<!\r)\n/.test(text)) return { text: text.replaceAll("\r", ""), encoding, hasCrLf: true };
+  }
+  return { text: hex(toBytes(original, MAX_EDITED_CHARACTERS / 2)), encoding: "hex" };
+}
+
+function draftOf(record: KafkaRecord, part: Part): Draft {
+  const draft = wholeDraft(record, part);
+  return draft.text.length > MAX_EDITED_CHARACTERS ? { ...draft, text: "", isTooLarge: true } : draft;
+}
+
+/** Returns undefined if the user has not changed the part. */
+function edit(field: Fields, part: Part, draft: Draft) {
+  const text = field(part).replaceAll("\r\n", "\n");
+  const encoding = field(`${part}-encoding`);
+  if (text === draft.text && encoding === draft.encoding && !field(`${part}-schema`)) return undefined;
+  if (draft.isTooLarge && !text && encoding !== "tombstone")
+    throw new Error(`The ${part} is too large to convert here. Type a new one, or undo the change.`);
+  return payload(field, part, draft.hasCrLf ? text.replaceAll("\n", "\r\n") : text);
+}
+
+function PartFields({ topic, part, draft }: { topic: string; part: Part; draft: Draft }) {
+  const [encoding, setEncoding] = useState(draft.encoding);
+  const empty = draft.isTooLarge ? "Too large to edit. It is sent whole, unless you type a new one." : "empty";
+  return (
+    <>
+      <Field label={part === "key" ? "Key" : "Value"}>
+        <textarea
+          name={part}
+          rows={part === "key" ? 1 : 4}
+          spellcheck={false}
+          defaultValue={draft.text}
+          placeholder={encoding === "tombstone" ? "null" : empty}
+          onInput={() => encoding === "tombstone" && setEncoding("text")}
+        />
+      </Field>
+      <EncodingFields {...{ topic, part, encoding, setEncoding }} hasSchema={draft.encoding === "schema"} />
+    </>
+  );
+}
+
+export function ResendForm({ topic, record }: { topic: string; record: KafkaRecord }) {
+  const [target, setTarget] = useState(topic);
+  const drafts = useMemo(() => ({ key: draftOf(record, "key"), value: draftOf(record, "value") }), [record]);
+  const byName = new Map(record.headers.map(({ key, value }) => [key, value]));
+  const headers = [...byName].slice(0, MAX_LISTED_HEADERS);
+  const submit = async (field: Fields) => {
+    const body = {
+      from: { topic, partition: record.partition, offset: record.offset, timestamp: record.timestamp },
+      key: edit(field, "key", drafts.key),
+      value: edit(field, "value", drafts.value),
+      headers: pairs(field("headers")).map(([key, value]) => ({ key, value })),
+      remove_headers: headers.flatMap(([name], index) => (field(`header-${index}`) ? [] : [name])),
+      partition: optionalNumber(field("partition")),
+      keep_timestamp: field("timestamp") === "keep",
+    };
+    const sent = await call<Resent>("POST", url("records/resend", { topic: target }), body);
+    if (target === topic) dispatchEvent(new Event("produced"));
+    const warning = sent.warning ? ` But ${sent.warning}.` : "";
+    return `Sent to ${target}, partition ${sent.partition}, offset ${sent.offset}.${warning}`;
+  };
+  return (
+    <Form button="Send" submit={submit}>
+      <div class="columns three">
+        <Field label="To topic">
+          <input
+            required
+            defaultValue={topic}
+            autocomplete="off"
+            onInput={(event) => setTarget(event.currentTarget.value.trim())}
+          />
+        </Field>
+        <Field label="Partition">
+          <input
+            name="partition"
+            type="number"
+            min={0}
+            placeholder={target === topic ? `${record.partition}, or by a new key` : "By key"}
+          />
+        </Field>
+        <Field label="Timestamp">
+          <select name="timestamp">
+            <option value="">Now</option>
+            <option value="keep">The record's</option>
+          </select>
+        </Field>
+      </div>
+      <PartFields topic={target} part="key" draft={drafts.key} />
+      <PartFields topic={target} part="value" draft={drafts.value} />
+      {headers.length > 0 && (
+        <div class="field kept" role="group" aria-label="Headers to keep">
+          <span>Headers to keep</span>
+          {headers.map(([name, value], index) => (
+            <label key={name}>
+              <input type="checkbox" name={`header-${index}`} defaultChecked />{" "}
+              <code>{value === null ? name : `${name}=${preview(value, "Auto")}`}</code>
+            </label>
+          ))}
+          {byName.size > headers.length && <p class="muted">{byName.size - headers.length} more are kept too.</p>}
+        </div>
+      )}
+      <Field label="Headers to add or replace, one per line">
+        <textarea name="headers" rows={1} placeholder="name=value" />
+      </Field>
+    </Form>
+  );
+}
