@@ -1,8 +1,10 @@
 //! The flags of every command that connects to a cluster, and its connections.
 
+mod arguments;
+mod environment;
+pub(crate) mod properties;
 mod target;
 
-use std::ffi::OsString;
 use std::fmt::Display;
 use std::io;
 use std::path::PathBuf;
@@ -19,7 +21,7 @@ use goatq_net::transport::Transport;
 use goatq_protocol::client::{ClientCodec, ResponseError};
 use goatq_protocol::message::{DescribeClusterRequest, MetadataRequest};
 use goatq_security::client::ClientSecurity;
-use goatq_security::{Properties, properties, providers};
+use goatq_security::{Properties, providers};
 use serde::Serialize;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -30,6 +32,8 @@ use goatq_admin::cluster::Broker;
 use goatq_admin::queue_setup::Operator;
 use goatq_admin::{self as admin, Admin, AdminError, Connection, Connector, ErrorKind};
 use target::Target;
+
+pub use arguments::with_flags_last;
 
 const DEFAULT_SERVER: &str = "127.0.0.1:9092";
 const SERVER_VARIABLE: &str = "GOATQ_BOOTSTRAP_SERVER";
@@ -76,25 +80,8 @@ pub struct ClientArgs {
     accepts_old_kafka: bool,
 }
 
-/// Moves the flags of [`ClientArgs`] behind the subcommand, so that `goatq -b HOST topic list` works, as in an alias.
-pub fn with_flags_last(mut arguments: Vec<OsString>) -> Vec<OsString> {
-    let common = ClientArgs::augment_args(clap::Command::new("goatq"));
-    let mut end = 1;
-    while let Some(text) = arguments.get(end).and_then(|argument| argument.to_str()) {
-        let name = text.split('=').next().unwrap_or(text);
-        let Some(flag) = common.get_arguments().find(|flag| {
-            flag.get_long().is_some_and(|long| name == format!("--{long}"))
-                || flag.get_short().is_some_and(|short| name == format!("-{short}"))
-        }) else {
-            break;
-        };
-        end += 1 + usize::from(name == text && flag.get_action().takes_values());
-    }
-    let last = arguments.iter().position(|argument| argument == "--").unwrap_or(arguments.len());
-    if end < last {
-        arguments[1..last].rotate_left(end - 1);
-    }
-    arguments
+fn warn(text: &str) {
+    eprintln!("goatq: warning: {}", escape(text));
 }
 
 /// Runs a command. Prints its error, and returns the exit code for the kind of error.
@@ -173,14 +160,15 @@ impl ClientArgs {
         Box::pin(async move {
             let complete = self.with_environment()?;
             let properties = complete.resolved_properties()?;
-            let target = Target::of(self, properties.get(SERVERS))?;
+            let target = Target::of(self, &properties)?;
             self.target.get_or_init(|| target).warn_if_surprising();
             complete.connect_with(properties).await
         })
     }
 
     fn has_servers_property(&self) -> bool {
-        self.command_property.iter().any(|pair| pair.trim_start().starts_with(SERVERS))
+        let mut pairs = self.command_property.iter().flat_map(|pair| parse::key_value(pair));
+        pairs.any(|(key, _)| properties::canonical(&key) == SERVERS)
     }
 
     /// Returns the profile in use. The default one applies only if nothing else names a cluster, so that its
@@ -221,20 +209,25 @@ impl ClientArgs {
         let command_config =
             copied.or(self.command_config.clone()).or_else(|| variable(CONFIG_VARIABLE).map(Into::into));
         let mut all = Self { command_config, ..self.clone() }.properties()?;
-        all.extend(self.bootstrap_server.clone().map(|servers| (SERVERS.to_owned(), servers)));
+        if let Some(servers) = &self.bootstrap_server
+            && let Some(other) = all.insert(SERVERS.to_owned(), servers.clone())
+            && other != *servers
+            && self.has_servers_property()
+        {
+            warn(&format!("saving {servers} (from -b), not {other} (from -X {SERVERS})"));
+        }
         Ok(all)
     }
 
     fn properties(&self) -> anyhow::Result<Properties> {
         let mut all = Properties::new();
         if let Some(path) = &self.command_config {
-            let read = || anyhow::Ok(properties::parse(&providers::read_file(path)?)?);
-            all = read().with_context(|| format!("cannot read the client properties in {}", path.display()))?;
+            let context = || format!("cannot read the client properties in {}", path.display());
+            all = properties::read_file(path).with_context(context)?;
         }
-        // Parsed here because clap's error would repeat the value, which may be a password.
-        for pair in &self.command_property {
-            all.extend([parse::key_value(pair).map_err(|_| exit::usage("--command-property takes KEY=VALUE"))?]);
-        }
+        let typed = properties::from_flags(&self.command_property)?;
+        all.extend(typed.clone());
+        properties::warn_of_unused_security(&all, &typed);
         Ok(all)
     }
 
@@ -274,17 +267,26 @@ impl ClientArgs {
         }
     }
 
-    /// Fails if the user may mean another cluster. A destructive step that asks no question calls this itself.
-    pub(crate) fn check_target(&self) -> anyhow::Result<()> {
+    /// Fails if the user may mean another cluster.
+    pub(crate) fn refuse_doubtful_target(&self) -> anyhow::Result<()> {
         self.target.get().map_or(Ok(()), Target::check)
     }
 
-    /// Asks before a destructive step, unless `--yes` was given.
-    pub(crate) fn confirm(&self, question: impl AsRef<str>) -> anyhow::Result<()> {
-        self.check_target()?;
-        if self.yes {
-            return Ok(());
+    /// Names the cluster, or fails if the user may mean another. A destructive step that asks no question calls this.
+    pub(crate) fn check_target(&self) -> anyhow::Result<()> {
+        self.refuse_doubtful_target()?;
+        if let Some(target) = self.target.get() {
+            target.announce();
         }
+        Ok(())
+    }
+
+    /// Names the cluster before a destructive step, and asks unless `--yes` was given.
+    pub(crate) fn confirm(&self, question: impl AsRef<str>) -> anyhow::Result<()> {
+        if self.yes {
+            return self.check_target();
+        }
+        self.refuse_doubtful_target()?;
         let cluster = self.target.get().map(|target| format!("Cluster {target}: ")).unwrap_or_default();
         prompt::confirm(&escape(&(cluster + question.as_ref())))
     }

@@ -14,6 +14,7 @@ use goatq_protocol::properties;
 use goatq_security::{Properties, providers};
 use serde_json::json;
 
+use crate::connect::properties::parse_file;
 use crate::connect::{ClientArgs, SERVERS, overruling_variable, variable};
 use crate::exit::usage;
 use crate::parse;
@@ -93,7 +94,7 @@ pub(crate) fn default_servers() -> Option<(String, String)> {
 
 fn read(name: &str) -> anyhow::Result<Properties> {
     let path = existing_path(name)?;
-    let parse = || anyhow::Ok(properties::parse(&providers::read_file(&path)?)?);
+    let parse = || parse_file(&providers::read_file(&path)?);
     parse().with_context(|| format!("cannot read {}", path.display()))
 }
 

@@ -59,7 +59,7 @@ pub enum QueueCommand {
 
 pub async fn run(admin: &Admin, args: &ClientArgs, command: &QueueCommand) -> anyhow::Result<ExitCode> {
     if matches!(command, QueueCommand::Receive(_) | QueueCommand::Work(_)) {
-        args.check_target()?;
+        args.refuse_doubtful_target()?;
     }
     match command {
         QueueCommand::Create(command) => command.run(admin, args).await,

@@ -66,3 +66,60 @@ fn a_destructive_command_names_its_cluster_and_refuses_to_guess() {
     expect("profile use other", &[], 0, "unset GOATQ_BOOTSTRAP_SERVER");
     expect(&format!("topic delete t -y -X bootstrap.servers={here}"), &[], 0, "(from profile other)");
 }
+
+#[test]
+fn no_way_of_naming_a_cluster_falls_back_to_the_default_in_silence() {
+    let (_production, default) = start();
+    let (staging, cli) = start();
+    let there = staging.bootstrap();
+    let home = tempfile::tempdir().unwrap();
+    let expect = |line: &str, variables: &[(&str, &str)], code, text: &str| {
+        let mut command = Cli { flags: String::new() }.command(line);
+        command.current_dir(&home).env("HOME", home.path()).envs(variables.iter().copied());
+        let output = command.output().unwrap();
+        let is_explained = String::from_utf8_lossy(&output.stderr).contains(text);
+        assert!(output.status.code() == Some(code) && is_explained, "{line}: {output:?}");
+    };
+    default.ok("topic create t");
+    expect(&format!("profile create production {}", default.flags), &[], 0, "");
+    expect("profile use production", &[], 0, "");
+    std::fs::write(home.path().join("kcat.conf"), format!("metadata.broker.list={there}")).unwrap();
+    for line in [
+        format!("topic delete t -y -X brokers={there}"),
+        format!("topic -X metadata.broker.list={there} delete t -y -X client.id=me"),
+        "topic delete t -y --json --command-config kcat.conf".to_owned(),
+    ] {
+        cli.ok("topic create t");
+        expect(&line, &[], 0, &format!("Cluster {there} (from -"));
+    }
+    expect(&format!("topic list -X bootstrap.server={there}"), &[], 2, "-X bootstrap.servers");
+    expect("topic delete t -y", &[("GOATQ_BOOTSTRAP_SERVERS", &there)], 2, "seems to name another cluster");
+    expect("topic delete t", &[("RPK_BROKERS", &there)], 2, "(from RPK_BROKERS)");
+    expect("topic list", &[("GOATQ_BOOTSTRAP_SERVER", "")], 0, "is empty");
+    default.ok("topic describe t");
+}
+
+#[test]
+fn a_property_without_effect_gets_a_warning_that_omits_its_value() {
+    let home = tempfile::tempdir().unwrap();
+    let cli = Cli { flags: "-b unused --update --command-config file".to_owned() };
+    let login = "security.protocol=SASL_SSL\nssl.truststore.location=a\nsasl.jaas.config=Module password=s3cret";
+    for (file, property, warning) in [
+        ("", "sasl.pasword", "did you mean sasl.password?"),
+        ("", "pass", "did you mean sasl.password?"),
+        ("", "group.id", "ignoring -X group.id"),
+        (login, "sasl.password", "sasl.jaas.config has one"),
+        (login, "ssl.ca.location", "ssl.truststore.location is set"),
+        ("sasl.password=s3cret", "client.id", "does not include SASL"),
+        ("\nsecurity_protocol=SSL", "client.id", "line 2 of file; did you mean security.protocol?"),
+        ("bootstrap.servers=a\nbrokers=b", "client.id", "ignoring brokers"),
+        ("acks=all\nschema.registry.url=a\nbasic.auth.user.info=a\ns3cret", "client.id", ""),
+    ] {
+        std::fs::write(home.path().join("file"), file).unwrap();
+        let mut command = cli.command(&format!("profile create p -X {property}=s3cret"));
+        let output = command.current_dir(&home).env("HOME", home.path()).output().unwrap();
+        let text = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success() && text.contains(warning) && !text.contains("s3cret"), "{output:?}");
+        assert_eq!(text.is_empty(), warning.is_empty(), "{text}");
+    }
+}

@@ -3,7 +3,11 @@
 use std::fmt;
 use std::sync::Once;
 
-use super::{CONFIG_VARIABLE, ClientArgs, DEFAULT_SERVER, PROFILE_VARIABLE, SERVER_VARIABLE, SERVERS, variable};
+use goatq_security::Properties;
+
+use super::environment::{self, FOREIGN_ADDRESSES};
+use super::properties::is_unread_address;
+use super::{CONFIG_VARIABLE, ClientArgs, DEFAULT_SERVER, PROFILE_VARIABLE, SERVER_VARIABLE, SERVERS, variable, warn};
 use crate::table::escape;
 use crate::{exit, parse, profile};
 
@@ -12,6 +16,7 @@ use crate::{exit, parse, profile};
 enum Source {
     Flag,
     Variable,
+    ForeignVariable(&'static str),
     Property,
     FileOfFlag,
     FileOfVariable,
@@ -24,6 +29,7 @@ impl fmt::Display for Source {
         match self {
             Self::Flag => f.write_str("-b"),
             Self::Variable => f.write_str(SERVER_VARIABLE),
+            Self::ForeignVariable(name) => f.write_str(name),
             Self::Property => write!(f, "-X {SERVERS}"),
             Self::FileOfFlag => f.write_str("--command-config"),
             Self::FileOfVariable => f.write_str(CONFIG_VARIABLE),
@@ -42,6 +48,7 @@ pub(super) struct Target {
     /// Why a destructive command must not run.
     refusal: Option<String>,
     warned: Once,
+    announced: Once,
 }
 
 impl fmt::Display for Target {
@@ -50,15 +57,27 @@ impl fmt::Display for Target {
     }
 }
 
-fn share_a_broker(one: &str, other: &str) -> bool {
+pub(super) fn share_a_broker(one: &str, other: &str) -> bool {
     let [one, other] = [one, other]
         .map(|list| parse::addresses(&list.to_lowercase().replace("localhost", "127.0.0.1")).unwrap_or_default());
     one.iter().any(|address| other.contains(address))
 }
 
+/// Warns if a command falls back to a default although a variable is set.
+fn warn_of_unused_variables(args: &ClientArgs, source: &Source) {
+    if variable(PROFILE_VARIABLE).is_some() {
+        if args.command_config.is_some() {
+            warn(&format!("ignoring {PROFILE_VARIABLE}, because --command-config replaces a profile"));
+        }
+    } else if *source != Source::FileOfVariable {
+        for name in [SERVER_VARIABLE, CONFIG_VARIABLE].into_iter().filter(|name| environment::is_empty(name)) {
+            warn(&format!("{name} is empty, so the address comes from {source}"));
+        }
+    }
+}
+
 impl Target {
-    /// `configured` is the `bootstrap.servers` of the client properties.
-    pub(super) fn of(args: &ClientArgs, configured: Option<&String>) -> anyhow::Result<Self> {
+    pub(super) fn of(args: &ClientArgs, configured: &Properties) -> anyhow::Result<Self> {
         let active = args.active_profile()?;
         let properties = match &active {
             _ if args.has_servers_property() => Source::Property,
@@ -70,7 +89,7 @@ impl Target {
         let in_order = [
             (Source::Flag, args.bootstrap_server.clone()),
             (Source::Variable, exported.clone().filter(|_| active.is_none())),
-            (properties, configured.cloned()),
+            (properties, configured.get(SERVERS).cloned()),
         ];
         let mut named = in_order.into_iter().filter_map(|(source, servers)| Some((source, servers?)));
         let (source, servers) = named.next().unwrap_or((Source::Default, DEFAULT_SERVER.to_owned()));
@@ -82,16 +101,34 @@ impl Target {
         } else if !is_by_flag {
             overruled.extend(profile::default_servers().map(|(name, servers)| (Source::Profile(name), servers)));
         }
+        let mut unread_address = None;
+        if !is_by_flag && source != Source::Variable {
+            unread_address = environment::check_spelling(&servers);
+            let foreign = FOREIGN_ADDRESSES.map(|name| Some((Source::ForeignVariable(name), variable(name)?)));
+            overruled.extend(foreign.into_iter().flatten());
+            warn_of_unused_variables(args, &source);
+        }
+        if source == Source::Default {
+            let other =
+                configured.iter().find(|(key, value)| is_unread_address(key) && !share_a_broker(&servers, value));
+            unread_address = unread_address.or(other.map(|(key, _)| key.clone()));
+        }
         overruled.retain(|(_, other)| !share_a_broker(&servers, other));
         let refusal = if overruled.iter().any(|(other, _)| *other == Source::Property) {
             Some(format!("{source} overrules -X {SERVERS}; name the cluster with -b alone"))
+        } else if let Some(name) = unread_address {
+            Some(format!("{name} seems to name another cluster; correct it, or name the cluster with -b"))
         } else if let Some(name) = active.filter(|_| source == Source::Default) {
             Some(format!("profile {name} has no {SERVERS}; save it again with -b and --update"))
         } else {
-            let is_empty = std::env::var_os(PROFILE_VARIABLE).is_some_and(|name| name.is_empty());
+            let is_empty = environment::is_empty(PROFILE_VARIABLE);
             (is_empty && !is_by_flag).then(|| format!("{PROFILE_VARIABLE} is empty; name a profile, or unset it"))
         };
-        Ok(Self { servers, source, overruled, refusal, warned: Once::new() })
+        Ok(Self { servers, source, overruled, refusal, warned: Once::new(), announced: Once::new() })
+    }
+
+    pub(super) fn announce(&self) {
+        self.announced.call_once(|| eprintln!("Cluster {}", escape(&self.to_string())));
     }
 
     /// Warns if the command line loses. That `-b` overrules a file or the environment is the everyday case.
@@ -105,7 +142,7 @@ impl Target {
     fn warn(&self) {
         self.warned.call_once(|| {
             for (source, servers) in &self.overruled {
-                eprintln!("goatq: warning: {}", escape(&format!("using {self}, not {servers} (from {source})")));
+                warn(&format!("using {self}, not {servers} (from {source})"));
             }
         });
     }
