@@ -16,6 +16,13 @@ const DEFAULT_PORT: u16 = 9092;
 /// A Unix time below this is in seconds. In milliseconds it would be before March 1973.
 const MIN_UNIX_MS: i64 = 100_000_000_000;
 const YEAR_MS: i64 = 365 * 86_400_000;
+const TIME_UNITS: [(&str, Duration); 5] = [
+    ("us", Duration::from_micros(1)),
+    ("ms", Duration::from_millis(1)),
+    ("seconds", Duration::from_secs(1)),
+    ("minutes", Duration::from_secs(60)),
+    ("hours", Duration::from_secs(3600)),
+];
 
 /// Parses `500ms`, `1h30m`, `7d`, `PT5M` or a number of seconds.
 pub(crate) fn duration(text: &str) -> Result<Duration, String> {
@@ -29,16 +36,50 @@ pub(crate) fn duration(text: &str) -> Result<Duration, String> {
     signed.and_then(Duration::try_from).map_err(|_| "expected a duration such as 30s, 5m or 2d".to_owned())
 }
 
+/// Parses `200`, `5MB` or `1.5GiB`. A multiple is rounded to a whole number.
+pub(crate) fn amount(text: &str) -> Option<f64> {
+    let text = text.trim_end_matches('B').to_lowercase();
+    let (digits, base) = text.strip_suffix('i').map_or((text.as_str(), 1000_u64), |digits| (digits, 1024));
+    let multiple = "kmgt".chars().zip(1..).find_map(|(prefix, power)| Some((digits.strip_suffix(prefix)?, power)));
+    let number = match multiple {
+        Some((digits, power)) => (digits.trim().parse::<f64>().ok()? * base.pow(power) as f64).round(),
+        None => text.trim().parse().ok()?,
+    };
+    (number.is_finite() && number >= 0.0).then_some(number)
+}
+
 pub fn key_value(text: &str) -> Result<(String, String), String> {
     let pair = text.split_once('=').filter(|(key, _)| !key.trim().is_empty());
     pair.map(|(key, value)| (key.trim().to_owned(), value.to_owned())).ok_or_else(|| "expected KEY=VALUE".to_owned())
 }
 
-/// Parses a config. A list may be in brackets, as Kafka's tools require.
+/// Parses a config. A list may be in brackets, as Kafka's tools require. A duration or size may have a unit.
 pub(crate) fn config(text: &str) -> Result<(String, String), String> {
     let (key, value) = key_value(text)?;
+    if let Some(number) = in_unit_of(&key, value.trim())? {
+        return Ok((key, number));
+    }
     let list = value.strip_prefix('[').and_then(|value| value.strip_suffix(']')).filter(|_| !key.contains("password"));
     Ok((key, list.unwrap_or(&value).to_owned()))
+}
+
+/// Converts a duration or size to the unit in the key's name. The broker judges all other values.
+fn in_unit_of(key: &str, value: &str) -> Result<Option<String>, String> {
+    if value.parse::<f64>().is_ok() {
+        return Ok(None);
+    }
+    let has_word = |word: &str| key.split('.').any(|part| part == word);
+    let is_rate = key.ends_with(".bytes.per.second") || key.ends_with(".throttled.rate");
+    if is_rate || has_word("bytes") || key.ends_with(".buffer.size") {
+        let size = if is_rate { value.trim_end_matches("/s") } else { value };
+        return Ok(amount(size).map(|bytes| bytes.to_string()));
+    }
+    let Some((name, unit)) = TIME_UNITS.into_iter().find(|(name, _)| has_word(name)) else { return Ok(None) };
+    let Ok(time) = duration(value) else { return Ok(None) };
+    if !time.as_nanos().is_multiple_of(unit.as_nanos()) {
+        return Err(format!("{key} takes a whole number of {name}"));
+    }
+    Ok(Some((time.as_nanos() / unit.as_nanos()).to_string()))
 }
 
 /// Checks the syntax of `queue.filter`.
@@ -160,6 +201,26 @@ mod tests {
         let expected = [Position::Start, Position::Offset(7), Position::Shift(-7), Position::Shift(7)];
         assert_eq!(["Earliest", "7", "-7", "+7"].map(parse), expected.map(Some));
         assert_eq!(["", "soon", "@-1", "12:00:00", "+1h", "2024-13-01"].map(parse), [None; 6]);
+    }
+
+    #[test]
+    fn configs_take_units() {
+        for (typed, sent) in [
+            ("retention.ms=7d", "604800000"),
+            ("retention.ms=PT1M", "60000"),
+            ("log.retention.hours=2d", "48"),
+            ("retention.bytes=1.5GiB", "1610612736"),
+            ("retention.bytes=2 TB", "2000000000000"),
+            ("leader.replication.throttled.rate=5MB/s", "5000000"),
+        ] {
+            assert_eq!(config(typed).unwrap().1, sent, "{typed}");
+        }
+        let unchanged = "retention.ms=30 retention.ms=-1 retention.ms=-1d retention.ms=1GB retention.ms=1M \
+            retention.bytes=7d retention.bytes=-1k retention.bytes=9223372036854775807 queue.fairness.header=5m";
+        for typed in unchanged.split_whitespace() {
+            assert_eq!(config(typed), key_value(typed));
+        }
+        assert!(config("log.retention.hours=90m").unwrap_err().contains("whole number of hours"));
     }
 
     #[test]

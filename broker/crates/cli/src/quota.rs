@@ -74,14 +74,8 @@ fn key(text: &str) -> Result<String, String> {
 
 fn quota(text: &str) -> Result<(String, f64), String> {
     let (name, value) = parse::key_value(text)?;
-    let value = value.trim().trim_end_matches("/s").trim_end_matches(['B', '%']).to_lowercase();
-    let units =
-        [("k", 1_000), ("m", 1_000_000), ("g", 1_000_000_000), ("ki", 1 << 10), ("mi", 1 << 20), ("gi", 1 << 30)];
-    let number = match units.into_iter().find_map(|(unit, factor)| Some((value.strip_suffix(unit)?, factor))) {
-        Some((number, factor)) => number.trim().parse().map(|number: f64| (number * f64::from(factor)).round()),
-        None => value.parse(),
-    };
-    let number = number.ok().filter(|number| number.is_finite() && *number > 0.0);
+    let number =
+        parse::amount(value.trim().trim_end_matches("/s").trim_end_matches('%')).filter(|number| *number > 0.0);
     Ok((key(&name)?, number.ok_or("expected a positive number, such as 200, 5MB or 1.5GiB")?))
 }
 
