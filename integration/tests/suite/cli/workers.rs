@@ -92,6 +92,13 @@ fn a_read_loop_gets_whole_lines_and_other_commands_get_exact_bytes() {
     let expect = |job: &[u8], flags: &str, command: &[&str], output: &str, warns: bool| {
         cli.pipe("queue send jobs --file -", job);
         let text = cli.spawn(&format!("queue work jobs -n 1{flags}"), command).ends_with(0);
+        let mut text = text.as_str();
+        if flags.is_empty() {
+            let (choice, rest) = text.split_once('\n').unwrap();
+            let expected = if command == ["cat"] { "Jobs keep their exact bytes" } else { "Text jobs get a line feed" };
+            assert!(choice.starts_with(expected), "{command:?}: {text}");
+            text = rest;
+        }
         assert!(text.starts_with(&format!("{output}job jobs-0@")), "{command:?}: {text}");
         assert_eq!(text.contains("--line-feed"), warns, "{command:?}: {text}");
     };
@@ -103,10 +110,14 @@ fn a_read_loop_gets_whole_lines_and_other_commands_get_exact_bytes() {
     expect(b"a\n", "", &["sh", "-c", lines], "got a\n", false);
     expect(b"a", "", &["sh", script.to_str().unwrap()], "got a\n", false);
     expect(b"\xff", "", &["sh", "-c", lines], "", true);
-    expect(b"a", "", &["env", "sh", "-c", lines], "", true);
+    expect(b"a", "", &["env", "sh", "-c", lines], "got a\n", false);
+    expect(b"a", "", &["sh", "-c", &format!("cd /; . {}", script.display())], "got a\n", false);
     expect(b"a", " --line-feed", &["env", "sh", "-c", lines], "got a\n", false);
     expect(b"one", "", &["cat"], "one", true);
     expect(b"a\0b", " --raw", &["cat"], "a\0b", false);
+    cli.ok("queue send jobs a");
+    let report = cli.spawn("queue work jobs -n 1 --json", &["sh", "-c", "while read job; do :; done"]).ends_with(0);
+    assert_eq!(serde_json::from_str::<Value>(&report).unwrap()["line_feed_added"], true);
 }
 
 #[test]
@@ -119,7 +130,7 @@ fn a_long_job_keeps_its_lock_across_a_failover_and_a_signal() {
     cli.ok("queue send jobs long");
     let script =
         format!("echo began; sleep 15; while [ ! -e {}/go ]; do sleep 0.1; done; echo ended", folder.path().display());
-    let worker = cli.spawn("queue work jobs", &["sh", "-c", &script]);
+    let worker = cli.spawn("queue work jobs --raw", &["sh", "-c", &script]);
     worker.prints("began");
     cluster.node(2).kill().unwrap();
     worker.interrupt();
@@ -137,7 +148,7 @@ fn a_job_keeps_its_lock_when_its_leader_freezes() {
     cli.ok("cluster move jobs --to 1,2,3");
     cli.ok("cluster elect-leaders");
     cli.ok("queue send jobs long");
-    let worker = cli.spawn("queue work jobs -n 1", &["sh", "-c", "echo began; sleep 20"]);
+    let worker = cli.spawn("queue work jobs -n 1 --raw", &["sh", "-c", "echo began; sleep 20"]);
     worker.prints("began");
     cluster.node(1).signal(Signal::STOP).unwrap();
     wait_until("a new leader", || {
@@ -269,5 +280,5 @@ fn each_command_needs_its_own_rights() {
     root.ok("acl create --allow-principal worker --operation read --topic jobs");
     assert_eq!(worker.ok("queue peek jobs"), "a\nb\n");
     assert_eq!(worker.ok("queue receive jobs"), "a\n");
-    assert!(worker.spawn("queue work jobs -n 1", &["cat"]).ends_with(0).starts_with("bjob jobs-0@1 accepted"));
+    assert!(worker.spawn("queue work jobs -n 1 --raw", &["cat"]).ends_with(0).starts_with("bjob jobs-0@1 accepted"));
 }

@@ -1,7 +1,8 @@
 //! Decides whether `goatq queue work` ends a job with a line feed.
 //!
 //! A shell's `while read` skips a line without one and succeeds, while a checksum needs the exact bytes. Both read the
-//! whole input, so only the command's text can tell them apart. If it does not, the job stays exact and the worker warns.
+//! whole input, so only the command's text can tell them apart. A skipped job is lost, so a loop gets the line feed
+//! unless it plainly reads something else.
 
 use std::cell::Cell;
 use std::ffi::OsString;
@@ -11,11 +12,20 @@ use std::path::Path;
 
 use regex::Regex;
 
-const SHELLS: [&str; 6] = ["sh", "ash", "bash", "dash", "ksh", "zsh"];
+use super::work::find;
+
+const SHELLS: [&str; 7] = ["sh", "ash", "bash", "dash", "ksh", "mksh", "zsh"];
 /// A longer script is not examined.
 const MAX_SCRIPT_BYTES: u64 = 1 << 20;
 const WARNING: &str = "the job does not end with a line feed, so a shell's `read` fails on its last line. Pass \
                        --line-feed to add one, or --raw if the command needs none";
+/// A `read` command, perhaps after assignments. Captures its arguments.
+const READ: &str = r#"(?x) (?: \b(?:while|until|do|if|then|else|builtin|command)\s | [;&!({\n] ) \s*
+    (?: \w+= (?: '[^']*' | "[^"]*" | \$\([^)]*\) | \\. | [^\s'"] )* \s+ )* read\b ( (?: <& | [^;&|\n] )* )"#;
+/// A command that prints something other than its input.
+const LISTING: &str = r"(?:ls|find|seq|cat +[\w./]*\w)\b";
+/// A command that reads the rest of its input, because it names no file.
+const READS_REST: &str = r"[;&(\n]\s*(?:cat|base64|wc|\w+sum)(?: +-\w*)* *(?:[;|)\n]|>[^<\n]*\n)";
 
 #[derive(Debug)]
 pub(super) enum LineFeed {
@@ -31,10 +41,19 @@ pub(super) enum LineFeed {
 
 impl LineFeed {
     pub(super) fn for_command(program: &Path, args: &[OsString]) -> Self {
-        if shell_script(program, args).is_some_and(|script| loops_over_input(&script)) {
+        if scripts(program, args).iter().any(|script| loops_over_input(script)) {
             return Self::AfterText;
         }
         Self::Unknown { has_warned: Cell::new(false) }
+    }
+
+    /// Returns what the worker has chosen, unless the user has.
+    pub(super) fn choice(&self) -> Option<&'static str> {
+        match self {
+            Self::Always | Self::Never => None,
+            Self::AfterText => Some("Text jobs get a line feed for the `read` loop. Pass --raw for the exact bytes."),
+            Self::Unknown { .. } => Some("Jobs keep their exact bytes. Pass --line-feed if the command reads lines."),
+        }
     }
 
     pub(super) fn is_added_to(&self, value: &[u8]) -> bool {
@@ -62,34 +81,26 @@ fn is_unterminated(value: &[u8]) -> bool {
     value.last().is_some_and(|byte| *byte != b'\n')
 }
 
-fn is_shell(program: &Path) -> bool {
-    SHELLS.iter().any(|shell| program.ends_with(shell))
+fn names_shell(text: &str) -> bool {
+    text.split_whitespace().any(|word| SHELLS.iter().any(|shell| Path::new(word).ends_with(shell)))
 }
 
-/// Returns the script of `./FILE`, `sh FILE` or `sh -c TEXT`.
-fn shell_script(program: &Path, args: &[OsString]) -> Option<String> {
-    if !is_shell(program) {
-        let script = read_script(program)?;
-        let interpreter = script.lines().next()?.strip_prefix("#!")?;
-        let is_for_shell = interpreter.split_whitespace().any(|word| is_shell(Path::new(word)));
-        return is_for_shell.then_some(script);
+/// Returns the arguments, and the shell scripts that the command names. A wrapper such as `timeout` may run any.
+fn scripts(program: &Path, args: &[OsString]) -> Vec<String> {
+    let mut texts = Vec::from_iter(args.iter().map(|arg| arg.to_string_lossy().into_owned()));
+    let line = format!("{} {}", program.display(), texts.join(" "));
+    let mut paths = vec![program.to_owned()];
+    paths.extend(
+        args.iter().map(|arg| if Path::new(arg).exists() { arg.into() } else { find(arg).unwrap_or_default() }),
+    );
+    paths.extend(line.split([' ', '\n', ';', '"', '\'']).map(Into::into));
+    for path in paths {
+        texts.extend(read_script(&path).filter(|script| match script.strip_prefix("#!") {
+            Some(rest) => rest.lines().next().is_some_and(names_shell),
+            None => !script.contains('\0') && (path == program || names_shell(&line)),
+        }));
     }
-    let mut is_inline = false;
-    let mut args = args.iter();
-    loop {
-        let arg = args.next()?.to_str()?;
-        match arg.strip_prefix('-') {
-            Some(flags) if flags.starts_with('-') => {}
-            Some(flags) => {
-                is_inline |= flags.contains('c');
-                if flags.contains('o') {
-                    args.next();
-                }
-            }
-            None if is_inline => return Some(arg.to_owned()),
-            None => return read_script(Path::new(arg)),
-        }
-    }
+    texts
 }
 
 #[expect(clippy::disallowed_methods, reason = "the user's script is on no data disk")]
@@ -98,43 +109,75 @@ fn read_script(path: &Path) -> Option<String> {
     if !path.metadata().is_ok_and(|file| file.is_file() && file.len() <= MAX_SCRIPT_BYTES) {
         return None;
     }
-    std::io::read_to_string(File::open(path).ok()?.take(MAX_SCRIPT_BYTES)).ok()
+    let mut content = Vec::new();
+    File::open(path).ok()?.take(MAX_SCRIPT_BYTES).read_to_end(&mut content).ok()?;
+    Some(String::from_utf8_lossy(&content).into_owned())
 }
 
-/// Whether a script has a `while read` loop at its top level, and neither a pipe nor a redirection feeds it.
+fn regex(pattern: &str) -> Regex {
+    Regex::new(pattern).expect("a valid pattern")
+}
+
+/// Whether a `while` or `until` loop may `read` the lines of the job.
 fn loops_over_input(script: &str) -> bool {
-    // These contain characters that would otherwise look like the end of a command, or like nesting.
-    let words = Regex::new(r#"\bIFS=\$?('[^']*'|"[^"]*"|\\.)|\$\{[^}]*\}|\$\([^)]*\)"#).expect("a valid pattern");
-    let script = words.replace_all(&script.replace("\\\n", " ").replace("||", ";"), "").into_owned();
-    let lines = Vec::from_iter(script.lines().filter(|line| line.trim().chars().next().is_some_and(|c| c != '#')));
-    let redirects = |command: &str| {
-        let may_feed_loop = ["done", "exec", "}", ")"].iter().any(|word| command.trim_start().starts_with(word));
-        may_feed_loop && command.contains('<') && !command.contains("/dev/stdin")
-    };
-    // After a `break`, another command may read the rest of the job.
-    let breaks = |command: &str| command.split_whitespace().any(|word| word == "break");
-    if lines.iter().flat_map(|line| line.split(';')).any(|command| redirects(command) || breaks(command)) {
+    let lines = Vec::from_iter(script.lines().filter(|line| !line.trim_start().starts_with('#')));
+    let script = format!("\n{}\n", lines.join("\n").replace("\\\n", " "));
+    regex(r"\b(while|until)\s").find_iter(&script).any(|keyword| {
+        let (before, rest) = script.split_at(keyword.start());
+        let (body, after) = rest.split_at(loop_length(rest));
+        let reads_job = |arguments: &str| reads_lines(arguments) && !reads_elsewhere(before, arguments, after);
+        let leaves_rest = || body.contains("break") && regex(READS_REST).is_match(after);
+        regex(READ).captures_iter(body).any(|read| reads_job(&read[1])) && !leaves_rest()
+    })
+}
+
+/// Returns where the loop's `done` ends, or the last one if they do not balance. Text without any is no loop.
+fn loop_length(text: &str) -> usize {
+    let mut depth = 0;
+    let mut end = 0;
+    for keyword in regex(r"([;&)}\n]|\b(fi|esac) )\s*(do|done)\b").find_iter(text) {
+        if keyword.as_str().ends_with("do") {
+            depth += 1;
+            continue;
+        }
+        depth -= 1;
+        end = keyword.end();
+        if depth <= 0 {
+            break;
+        }
+    }
+    end
+}
+
+/// Whether these arguments of `read` leave the line feed as its delimiter.
+fn reads_lines(arguments: &str) -> bool {
+    arguments.contains(r"\n") || !regex(r" -[rs]*(d|N|n ?1\b)").is_match(arguments)
+}
+
+/// Whether a loop plainly reads a named file, a listing, a here-document or another descriptor.
+fn reads_elsewhere(before: &str, arguments: &str, after: &str) -> bool {
+    let redirections = format!("{arguments} {}", after.split([';', '|', '\n', '#']).next().unwrap_or_default());
+    let redirections = redirections.split("&&").next().unwrap_or_default();
+    if regex(r"<&0|/dev/stdin|/fd/0").is_match(&format!("{before}{redirections}")) {
         return false;
     }
-    let indent = |line: &str| line.len() - line.trim_start().len();
-    let top_level = lines.first().map_or(0, |line| indent(line));
-    let mut is_piped = false;
-    for line in lines {
-        let unnested = line.split(['|', '{', '(']).next().unwrap_or_default();
-        if !is_piped && indent(line) <= top_level && unnested.split([';', '&']).any(is_line_loop) {
-            return true;
-        }
-        is_piped = line.trim_end_matches([' ', '\t', '{', '(']).ends_with('|');
-    }
-    false
+    // The script may have saved the job in that file.
+    let is_saved = |source: &str| {
+        let mut written = before.split('>').skip(1).chain(before.split("tee ").skip(1));
+        written.any(|rest| words(rest).next().is_some_and(|file| words(source).any(|word| word == file)))
+    };
+    // The pipe may also lead to a group or function around the loop.
+    let function = regex(r"([A-Za-z0-9_]{1,64}) *\(\)\s*\{[^}]*$").captures(before);
+    let called =
+        function.and_then(|found| regex(&format!(r"[;&\n]\s*{LISTING}[^;&\n]*\| *{}\b", &found[1])).find(after));
+    let piped = regex(&format!(r"[;&(\n]\s*{LISTING}[^;&\n]*\|\s*(\{{[^}}]*|\([^)]*)?$")).find(before);
+    let redirected = format!(r#" (-r?u *[3-9]|<&[3-9]|<<|< +<\( *{LISTING}|< *["']?[\w./~-]+["']?(\s|$))"#);
+    let sources = [called, piped, regex(&redirected).find(redirections)];
+    sources.into_iter().flatten().any(|source| !source.as_str().contains("||") && !is_saved(source.as_str()))
 }
 
-/// Recognizes `while [IFS=...] read [-r] [-a] NAME...`. Other options change the source or the delimiter.
-fn is_line_loop(command: &str) -> bool {
-    let mut words = command.split_whitespace().filter(|word| !word.starts_with("IFS="));
-    words.next() == Some("while")
-        && words.next() == Some("read")
-        && words.all(|word| matches!(word, "-r" | "-a" | "-ra") || !word.contains(['-', '<']))
+fn words(text: &str) -> impl Iterator<Item = &str> {
+    text.split([' ', '\n', ';', '<', '|', '"', '\'']).filter(|word| !word.is_empty())
 }
 
 #[cfg(test)]
@@ -142,17 +185,39 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_loop_over_the_lines_of_standard_input_counts() {
+    fn a_loop_counts_unless_it_plainly_reads_something_else() {
         for script in [
             "while read job; do echo $job; done",
             "d=$(date); cd ${HOME} || exit; while IFS='|' read a b; do :; done",
             "cd /tmp && while IFS=, read -r a b; do echo $a | wc; done >>log",
             "#!/bin/sh\nset -e\n\nwhile read -r job\ndo\n  ssh $job </dev/null\ndone </dev/stdin\n",
+            "while read job; do :; done <\"${1:-/dev/stdin}\"",
+            "while read job; do :; done <\"$input\"",
+            "while read job; do :; done < <(cat)",
+            "while read job; do :; done 3<hosts && mail root <log",
+            "main() {\n  while read job; do :; done\n}\nmain \"$@\"",
+            "if true; then\n  while LC_ALL=C IFS=$'\\t' read -t 5 a b; do :; done\nfi",
+            "cat | while read job; do :; done",
+            "ls; cat \"$@\" | tr , ' ' | (while read a b; do :; done)",
+            "ls out || while read job; do :; done",
+            "while read job; do for i in 1 2; do curl $job && break; done; done; echo done; cat log",
+            "while read job; do\n while read host; do :; done <hosts\ndone",
+            "while read host; do :; done <hosts; while read job; do :; done",
+            "while read job; do read a b <<<$job; done",
+            "while true; do read job || break; done",
+            "until ! read job; do if true; then :; fi done",
+            "exec 3<&0; while read -u 3 job; do :; done",
+            "cat >job; while read line; do :; done <job",
+            "cat > /tmp/job; cat /tmp/job | while read line; do :; done",
         ] {
             assert!(loops_over_input(script), "{script}");
         }
         for script in [
             "sha256sum",
+            "read header; cat",
+            "until curl -T - host; do echo cannot read it; done",
+            "while read name; do :; done < <(find .); sha256sum",
+            "cat /etc/hosts | while read host; do :; done; sha256sum",
             "while read header; do [ -z $header ] && break; done; cat",
             "# once; while read job\ncat",
             "cat >job; ls | while read name; do :; done",

@@ -128,7 +128,7 @@ fn input_file(content: &[u8], add_line_feed: bool) -> io::Result<File> {
 }
 
 /// Fails unless a program can be found and executed, and returns its path. Without `PATH`, only a start can tell.
-fn find(program: &OsStr) -> anyhow::Result<PathBuf> {
+pub(super) fn find(program: &OsStr) -> anyhow::Result<PathBuf> {
     let candidates = match std::env::var_os("PATH") {
         _ if program.as_bytes().contains(&b'/') => vec![program.into()],
         Some(folders) => std::env::split_paths(&folders).map(|folder| folder.join(program)).collect(),
@@ -173,6 +173,12 @@ impl Work {
             running: Cell::new(0),
             last_finished: Cell::new(None),
         };
+        // With --json, programs read each line as the report of a job.
+        if !args.json
+            && let Some(choice) = run.line_feed.choice()
+        {
+            report(choice);
+        }
         let workers = (0..self.concurrency).map(async |_| {
             let result = admin.with_worker(&self.queue, &topics, async |worker| run.work(worker).await).await;
             result.inspect_err(|_| run.stop.cancel())
@@ -308,10 +314,11 @@ impl Run<'_> {
         // Standard output belongs to the command.
         if self.args.json {
             let (partition, offset) = (job.record.partition, job.record.offset);
+            let value = job.record.value.as_deref().unwrap_or_default();
             report(json!({
                 "topic": job.topic, "partition": partition, "offset": offset, "delivery_count": job.deliveries,
                 "exit_code": status.and_then(|status| status.code()), "outcome": outcome, "error": error,
-                "warning": warning,
+                "warning": warning, "line_feed_added": self.line_feed.is_added_to(value),
             }));
             return Ok(());
         }
