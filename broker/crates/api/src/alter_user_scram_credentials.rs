@@ -1,12 +1,13 @@
 //! AlterUserScramCredentials (key 51, version 0; KIP-554): creates, updates and deletes SCRAM credentials.
 //!
 //! Deleting a user's last credential also revokes its access keys. A change to one half of a
-//! [pair](goatq_auth::pairs) deletes the other, unless the nodes or the caller log in with it.
+//! [pair](goatq_auth::pairs) deletes the other, unless the nodes or the caller log in with it. Deleting the half
+//! whose mechanism is off leaves the other too.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytestring::ByteString;
-use goatq_auth::pairs::{Risk, risk};
+use goatq_auth::pairs::{Risk, is_sole_mechanism, risk};
 use goatq_auth::scram::{Credential, Hash, ITERATIONS};
 use goatq_auth::users::{credential, resource, store_credential};
 use goatq_controller::decide::configs::{ConfigChange, ConfigOperation, IncrementalAlterConfigs, keep_credential};
@@ -87,7 +88,8 @@ fn is_named(changes: &[ConfigChange], mechanism: &str) -> bool {
     changes.iter().any(|change| &*change.key == mechanism)
 }
 
-/// Returns the half of a pair that the request does not name, if the nodes or the caller log in with it.
+/// Returns the half of a pair that the request does not name, if the nodes or the caller log in with it, or if the
+/// request only retires a mechanism that is off.
 fn other_half_in_use(
     cx: &RequestContext,
     image: &MetadataImage,
@@ -105,7 +107,9 @@ fn other_half_in_use(
         && listeners.any(|listener| cx.node.config.peer_mechanism(listener).1 == other);
     let login = &cx.connection.login;
     let is_used_by_caller = login.principal().strip_prefix("User:") == Some(user) && login.mechanism() == Some(other);
-    (is_used_by_nodes || is_used_by_caller).then_some(other)
+    let only_deletes = changes.iter().all(|change| change.operation == ConfigOperation::Delete);
+    let retires_mechanism = only_deletes && is_sole_mechanism(&cx.node.sasl.users.config, other);
+    (is_used_by_nodes || is_used_by_caller || retires_mechanism).then_some(other)
 }
 
 /// Also logs what has become of a credential that the request did not name.
@@ -121,7 +125,7 @@ fn log_changes(cx: &RequestContext, before: &MetadataImage, user: &str, changes:
         let Some(stored) = before.configs.value(&target, mechanism) else { continue };
         if is_paired_credential(stored) && after.configs.value(&target, mechanism).is_none() {
             cx.log_change("altered SCRAM credential", user, format_args!("Delete {mechanism}"));
-        } else if risk(&after, user) == Some(Risk::Leftover) {
+        } else if risk(&cx.node.sasl.users.config, &after, user) == Some(Risk::Leftover) {
             tracing::warn!(
                 user,
                 mechanism,

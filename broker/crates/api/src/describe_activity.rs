@@ -1,6 +1,7 @@
 //! DescribeActivity, a private request: a broker's recent throughput and latency, and its
 //! current problems.
 
+use goatq_auth::mechanisms::SaslConfig;
 use goatq_auth::pairs::{Risk, risk};
 use goatq_controller::balance::safeguards::BrokerProfile;
 use goatq_controller::image::{AclOperation, ConfigKind, MetadataImage, ResourceType};
@@ -22,10 +23,10 @@ struct Body<'a> {
     profile: BrokerProfile,
 }
 
-fn password_risks(image: &MetadataImage) -> PasswordRisks {
+fn password_risks(config: &SaslConfig, image: &MetadataImage) -> PasswordRisks {
     let mut risks = PasswordRisks::default();
     for (user, _) in image.configs.of_kind(ConfigKind::ScramUser) {
-        let names = match risk(image, &user.name) {
+        let names = match risk(config, image, &user.name) {
             Some(Risk::Leftover) => &mut risks.leftover,
             Some(Risk::Unpaired) => &mut risks.unpaired,
             None => continue,
@@ -44,8 +45,12 @@ fn encode(cx: &RequestContext) -> Result<Vec<u8>, ErrorCode> {
     // The stored problems follow a timer, and would still report a quorum as missing just after it has formed.
     checks.insert("quorum".to_owned(), node.controller.problems().into_iter().map(Problem::degraded).collect());
     checks.retain(|_, problems| !problems.is_empty());
-    let health =
-        NodeHealth { node_id: node.id, metadata_offset, checks, passwords: Some(password_risks(&node.image())) };
+    let health = NodeHealth {
+        node_id: node.id,
+        metadata_offset,
+        checks,
+        passwords: Some(password_risks(&node.sasl.users.config, &node.image())),
+    };
     let mut profile = goatq_node::profile::of(node);
     if !cx.is_authorized(AclOperation::DescribeConfigs, ResourceType::Cluster, CLUSTER) {
         profile.defaults.clear();

@@ -2,13 +2,15 @@
 //!
 //! Kafka's tools change one mechanism at a time, so the other half of a pair would keep the old password valid. The
 //! controller therefore deletes the half that a change does not name. The broker keeps that half if the nodes or the
-//! caller log in with it. Credentials that a client has set through Kafka's API are independent, as in Kafka.
+//! caller log in with it, or if the change only deletes the half whose mechanism is off.
+//! Credentials that a client has set through Kafka's API are independent, as in Kafka.
 //!
 //! The halves share a salt that starts with a marker. Every release, backup and mirror keeps a salt as it is, so pairs
 //! need no format level.
 
 use goatq_controller::image::MetadataImage;
 
+use super::mechanisms::SaslConfig;
 use super::scram::Hash;
 use super::users::credential;
 
@@ -32,9 +34,19 @@ pub enum Risk {
     Unpaired,
 }
 
+/// Whether clients can log in with this SCRAM mechanism, but not with the other.
+pub fn is_sole_mechanism(config: &SaslConfig, mechanism: &str) -> bool {
+    config.http_hashes.iter().map(|hash| hash.mechanism()).eq([mechanism])
+}
+
 /// Judges a user by its salts. Another tool may use the same lengths, so the result is only fit for a report.
-pub fn risk(image: &MetadataImage, user: &str) -> Option<Risk> {
+pub fn risk(config: &SaslConfig, image: &MetadataImage, user: &str) -> Option<Risk> {
+    let mut stored = Hash::ALL.into_iter().filter(|hash| credential(image, *hash, user).is_some());
+    let has_retired_other = stored.all(|hash| is_sole_mechanism(config, hash.mechanism()));
     let salts: Vec<_> = Hash::ALL.into_iter().filter_map(|hash| Some(credential(image, hash, user)?.salt)).collect();
+    if has_retired_other && salts.iter().all(|salt| salt.starts_with(MARKER)) {
+        return None;
+    }
     risk_of_salts(&salts, image.configs.was_user_deleted(user))
 }
 

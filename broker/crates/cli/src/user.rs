@@ -83,7 +83,14 @@ fn read_password(path: &Path) -> anyhow::Result<String> {
     source.take(MAX_PASSWORD_BYTES as u64 + 1).read_to_end(&mut content)?;
     ensure!(content.len() <= MAX_PASSWORD_BYTES, "it is longer than {MAX_PASSWORD_BYTES} bytes");
     let text = goatq_protocol::text::decode(&content)?;
-    Ok(text.trim_end_matches(['\r', '\n']).to_owned())
+    let password = text.trim_end_matches(['\r', '\n']);
+    if password.trim() != password || password.contains('\n') {
+        eprintln!(
+            "goatq: warning: the password file has leading or trailing spaces, or several lines. They are part of the \
+             password; if you did not mean that, correct the file and run `goatq user update`"
+        );
+    }
+    Ok(password.to_owned())
 }
 
 impl Credentials {

@@ -78,6 +78,38 @@ fn a_change_to_one_mechanism_ends_the_old_password() {
 }
 
 #[test]
+fn deleting_the_credential_of_a_mechanism_that_is_off_keeps_the_user() {
+    let secured = Secured::start_with(&["listener.name.sasl_ssl.sasl.enabled.mechanisms=SCRAM-SHA-512"]);
+    let node = &secured.node;
+    let cli = Cli::of(node);
+    let ada = secured.add_user("ada");
+    let key = cli.json("user create-key ada");
+    let has_key = || cli.ok("user list-keys").contains(key["access_key_id"].as_str().unwrap());
+    delete(node, "ada", SHA_256);
+    ada.ok("topic list");
+    assert_eq!(credential_count(node, "ada"), 1);
+    assert!(has_key());
+    let report = String::from_utf8(cli.output("cluster doctor", b"").stdout).unwrap();
+    assert!(report.contains("risk") && !report.contains("SCRAM"), "{report}");
+    for user in ["ada", "root"] {
+        delete(node, user, SHA_512);
+        assert_eq!(credential_count(node, user), 0);
+    }
+    assert!(!has_key());
+}
+
+#[test]
+fn spaces_in_a_password_file_count_and_get_a_warning() {
+    let secured = Secured::start();
+    for (password, warns) in [("meadow ", true), ("green meadow", false)] {
+        let file = format!("{password}\r\n");
+        let output = Cli::of(&secured.node).output("user create ada --update --password-file -", file.as_bytes());
+        assert_eq!(String::from_utf8_lossy(&output.stderr).contains("trailing spaces"), warns, "{output:?}");
+        secured.login("ada", password).ok("topic list");
+    }
+}
+
+#[test]
 fn credentials_from_kafkas_api_are_independent() {
     let node = &Node::start(&SMALL).unwrap();
     Cli::of(node).pipe("user create ada --password-file -", "meadow");
