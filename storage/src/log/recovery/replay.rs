@@ -166,7 +166,10 @@ impl<'a> LogFiles<'a> {
             }
             if end > reindex_from {
                 segment.distrust_txns();
-                truncate_txn_index(segment, reindex_from)?;
+                // If the segment is sealed at the recovery point, no later recovery looks at this index again.
+                if truncate_txn_index(segment, reindex_from)? && self.end <= reindex_from {
+                    segment.txn_index.get()?.sync_now()?;
+                }
             }
             if offsets.is_empty() {
                 continue;
@@ -282,10 +285,11 @@ impl SegmentReplay<'_> {
     }
 }
 
-/// Truncates a transaction index at the first entry that is corrupt or whose marker is at or after `from`.
-fn truncate_txn_index(segment: &Segment, from: i64) -> io::Result<()> {
+/// Truncates a transaction index at the first entry that is corrupt or whose marker is at or after `from`. Returns
+/// whether there was one.
+fn truncate_txn_index(segment: &Segment, from: i64) -> io::Result<bool> {
     if !segment.has_txns() {
-        return Ok(());
+        return Ok(false);
     }
     let file = segment.txn_index.get_or_create()?;
     let mut buffer = vec![0; txn::ENTRY_SIZE * 1024];
@@ -303,10 +307,11 @@ fn truncate_txn_index(segment: &Segment, from: i64) -> io::Result<()> {
             break;
         }
     }
-    if file.len()? != valid_len {
+    let is_longer = file.len()? != valid_len;
+    if is_longer {
         file.truncate(valid_len)?;
     }
-    Ok(())
+    Ok(is_longer)
 }
 
 /// Rebuilds the leader epochs from the batches. Skips a segment if the next one starts in the same epoch.

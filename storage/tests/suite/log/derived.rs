@@ -97,6 +97,27 @@ fn no_corruption_of_a_derived_file_changes_a_result() {
 }
 
 #[test]
+fn a_second_crash_does_not_bring_back_the_index_entry_of_a_lost_abort() {
+    let mut lost_aborts = 0;
+    for seed in 0..100 {
+        let bench = Bench::new(seed, LogConfig::default());
+        write(&bench, 2);
+        finish(&bench, 2, false);
+        write(&bench, 2);
+        bench.checkpoint();
+        finish(&bench, 2, false);
+        let bench = bench.reopen(End::Crash).unwrap();
+        let end = bench.log.log_end_offset();
+        lost_aborts += u32::from(end == 3);
+        bench.log.seal_at(end, bench.now_ms).unwrap();
+        write(&bench, 3);
+        bench.sync();
+        assert_eq!(bench.reopen(End::Crash).unwrap().verify_indexes(), [0; 0], "seed {seed}");
+    }
+    assert!(lost_aborts > 0);
+}
+
+#[test]
 fn retention_rebuilds_the_index_that_a_reader_missed() {
     let bench = filled(8, 1_100);
     let files = bench.files();
