@@ -233,6 +233,10 @@ impl RaftNetworkFactory<MetadataRaft> for Network {
     type Network = Peer;
 
     async fn new_client(&mut self, target: u64, node: &QuorumNode) -> Peer {
+        // This is the log's latest address. A restarted leader has not applied it yet.
+        if let Some(applied) = self.members.nodes.write().get_mut(&target) {
+            applied.endpoints.clone_from(&node.endpoints);
+        }
         Peer { target, node: node.clone(), network: self.clone(), verified: false }
     }
 }

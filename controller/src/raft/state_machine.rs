@@ -98,6 +98,7 @@ impl RaftStateMachine<MetadataRaft> for StateMachine {
     {
         // Respond only after publishing the image, so that callers see their own changes.
         let mut responses = Vec::new();
+        let former_membership = *self.membership.log_id();
         while let Some(item) = entries.next().await {
             let (entry, responder) = item?;
             let index = i64::try_from(entry.log_id.index).map_err(io::Error::other)?;
@@ -106,13 +107,16 @@ impl RaftStateMachine<MetadataRaft> for StateMachine {
                 EntryPayload::Normal(data) => self.apply_data(index, data)?,
                 EntryPayload::Membership(membership) => {
                     self.membership = StoredMembership::new(Some(entry.log_id), membership.clone());
-                    self.members.set(membership);
                     Applied::Done
                 }
             };
             self.image.applied_index = index;
             self.applied = Some(entry.log_id);
             responses.extend(responder.map(|responder| (responder, applied)));
+        }
+        // Only the last one counts. A replay passes addresses that nodes have left, where connections are refused.
+        if *self.membership.log_id() != former_membership {
+            self.members.set(self.membership.membership());
         }
         self.publish();
         for (responder, applied) in responses {
