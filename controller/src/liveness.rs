@@ -187,10 +187,15 @@ impl BrokerSessions {
             *known = (epoch, index);
         }
         let index = known.1;
-        let others = self.sessions.iter().filter(|(other, session)| **other != id && session.applied < index);
-        let mut lagging: Vec<i32> = others.map(|(other, _)| *other).collect();
+        let mut lagging = self.behind(index);
+        lagging.retain(|other| *other != id);
         lagging.extend((id != self.local_id && local_applied < index).then_some(self.local_id));
         if lagging.is_empty() { Ok(()) } else { Err(lagging) }
+    }
+
+    /// Returns the brokers whose heartbeats have not reported `index` as applied.
+    pub(crate) fn behind(&self, index: i64) -> Vec<i32> {
+        self.sessions.iter().filter(|(_, session)| session.applied < index).map(|(id, _)| *id).collect()
     }
 
     /// Returns the epoch of a broker that has a session.

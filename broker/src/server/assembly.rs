@@ -185,6 +185,7 @@ impl RunningNode {
             );
         }
         if let Some(nodes) = &self.servers.nodes {
+            self.node.controller.deliver_last_change(QUORUM_HANDOVER_TIMEOUT).await;
             // Other nodes fail over immediately, so wait only briefly for their requests.
             nodes.drain(Duration::from_millis(200)).await;
         }

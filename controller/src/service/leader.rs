@@ -8,6 +8,7 @@ use openraft::{ChangeMembers, ReadPolicy, async_runtime::watch::WatchReceiver};
 use tokio::time::{Instant, MissedTickBehavior};
 
 use super::calls::Announce;
+use super::disconnects::PROBE_INTERVAL;
 use super::writer::submit_error;
 use super::{Controller, QuorumNode, QuorumStatus, SubmitError};
 use crate::{
@@ -93,6 +94,30 @@ impl Controller {
         };
         if tokio::time::timeout(timeout, handed_over).await.is_err() {
             tracing::debug!("quorum leadership transfer timed out");
+        }
+    }
+
+    /// On the only voter, ends all changes and waits up to `timeout` until the brokers have applied the last one. A
+    /// broker that missed it would disagree with the others about a leader until this node returns.
+    #[doc(hidden)]
+    pub async fn deliver_last_change(&self, timeout: Duration) {
+        if !self.votes_alone() {
+            return;
+        }
+        self.running.stop.send_replace(true);
+        let delivered = async {
+            self.running.queue.closed().await;
+            loop {
+                let behind = self.running.sessions.lock().behind(self.image().changed_index);
+                if behind.is_empty() || self.running.raft.trigger().heartbeat().await.is_err() {
+                    return;
+                }
+                self.request_heartbeats(behind.into_iter());
+                tokio::time::sleep(PROBE_INTERVAL).await;
+            }
+        };
+        if tokio::time::timeout(timeout, delivered).await.is_err() {
+            tracing::info!("stopping the only voter, although a broker has not confirmed the last metadata change");
         }
     }
 

@@ -32,6 +32,11 @@ impl JobSender {
         let queue = if job.is_urgent() { &self.urgent } else { &self.ordinary };
         queue.send(job).await.map_err(|_| SubmitError::Stopped)
     }
+
+    /// Waits until the writer has ended.
+    pub(super) async fn closed(&self) {
+        self.urgent.closed().await;
+    }
 }
 
 impl JobReceiver {

@@ -77,6 +77,16 @@ fn a_shutdown_without_a_quorum_hands_nothing_over_later() {
 }
 
 #[test]
+fn a_restarted_controller_does_not_fence_a_broker_that_has_moved() {
+    simulator(&["run", "--lasting", "--first", "27165", "--seeds", "1"]);
+}
+
+#[test]
+fn every_broker_learns_of_an_election_that_commits_as_the_only_voter_stops() {
+    simulator(&["run", "--operator", "--first", "28141", "--seeds", "1"]);
+}
+
+#[test]
 fn a_replica_that_has_just_arrived_takes_space() {
     simulator(&["run", "--operator", "--first", "22195", "--seeds", "1"]);
 }
