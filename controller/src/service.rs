@@ -83,7 +83,7 @@ pub use activity::{CommitTotals, QuorumActivity};
 pub use beacons::SilenceConfig;
 use calls::LeaderRequest;
 pub use clocks::CompareClock;
-pub use handover::BeginHandover;
+pub use handover::{BeginHandover, DeposedLeader};
 pub use reports::{BrokerReport, DescribeUsage, ExtendedReport, Usage};
 pub use restarts::RecentAddresses;
 use writer::Submission;

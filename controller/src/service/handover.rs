@@ -34,10 +34,21 @@ pub(super) struct Handovers {
     order: RwLock<()>,
 }
 
-/// Asks a broker to drain these partitions, given by topic id, index, leader epoch and the leader that it will follow.
+/// Asks a broker to drain these partitions.
 #[doc(hidden)]
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct BeginHandover(pub Vec<(Uuid, i32, i32, Option<i32>)>);
+pub struct BeginHandover(pub Vec<DeposedLeader>);
+
+/// A leadership that a planned change ends.
+#[doc(hidden)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct DeposedLeader {
+    pub topic_id: Uuid,
+    pub partition: i32,
+    pub leader_epoch: i32,
+    /// The leader that the broker will follow, unless it loses its replica.
+    pub successor: Option<i32>,
+}
 
 impl LeaderRequest for BeginHandover {
     const NAME: &'static str = "BeginHandover";
@@ -93,8 +104,12 @@ impl<C: Command> Command for UnlessDeposing<C> {
                 && !self.drained.contains(&(topic.id, change.partition_id))
             {
                 let stays = change.replicas.as_ref().is_none_or(|replicas| replicas.contains(&before.leader));
-                let entry = (topic.id, change.partition_id, before.leader_epoch, stays.then_some(change.leader));
-                deposed.entry(leader).or_default().0.push(entry);
+                deposed.entry(leader).or_default().0.push(DeposedLeader {
+                    topic_id: topic.id,
+                    partition: change.partition_id,
+                    leader_epoch: before.leader_epoch,
+                    successor: stays.then_some(change.leader),
+                });
             }
         }
         if deposed.is_empty() || !cx.image.features.allows(Gate::Handovers) {
@@ -128,7 +143,7 @@ impl Controller {
             let change = tokio::spawn(async move {
                 loop {
                     let place = controller.running.handovers.order.read().await;
-                    command.drained.extend(deposed.values().flat_map(|it| &it.0).map(|(id, index, ..)| (*id, *index)));
+                    command.drained.extend(deposed.values().flat_map(|it| &it.0).map(|it| (it.topic_id, it.partition)));
                     join_all(deposed.into_iter().map(|(leader, request)| controller.drain(leader, request))).await;
                     // The first poll queues the command.
                     match join(controller.submit_here(command.clone()), async move { drop(place) }).await.0? {

@@ -11,7 +11,7 @@ use goatq_controller::decide::directories::{AssignDirectories, PlacedReplica};
 use goatq_controller::decide::losses::{ReportLosses, ShortReplica};
 use goatq_controller::image::{MetadataImage, PartitionImage};
 use goatq_controller::liveness::{BrokerHeartbeat, HeartbeatOutcome};
-use goatq_controller::service::{BeginHandover, SubmitError};
+use goatq_controller::service::{BeginHandover, DeposedLeader, SubmitError};
 use goatq_partition::directories::Directories;
 use goatq_partition::{PartitionRegistry, begin_handover_to};
 use goatq_runtime::backoff::ExponentialBackoff;
@@ -360,7 +360,7 @@ pub async fn report_later_losses(
 pub fn serve_handovers(controller: &Controller, partitions: &Arc<PartitionRegistry>) {
     let partitions = Arc::downgrade(partitions);
     controller.on_handover(Box::new(move |BeginHandover(requested)| {
-        let find = |(topic_id, index, leader_epoch, successor)| {
+        let find = |DeposedLeader { topic_id, partition: index, leader_epoch, successor }| {
             let partition = partitions.upgrade()?.get_by_id(topic_id, index)?;
             (partition.leader_epoch() == leader_epoch).then_some((partition, successor))
         };
