@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use goatq_controller::Controller;
 use goatq_controller::decide::alter_partition::{AlterPartition, AlterPartitionError, AlteredPartition, NewIsr};
+use goatq_controller::durability::{Durability, Marks};
 use goatq_controller::election::Change;
 use goatq_controller::image::MetadataImage;
 use goatq_controller::planted::Planted;
@@ -131,7 +132,9 @@ impl IsrUpdater {
             }
             let partition = self.partitions.get_by_id(entry.topic_id, entry.index)?;
             let may_lead = |id| image.brokers.may_lead(id);
-            let change = Change::of(assigned, partition.min_in_sync()).in_sync(isr, may_lead);
+            let durability = Durability::of(&image, partition.topic()).unwrap_or_default();
+            let marks = Marks::of(&image, (entry.topic_id, entry.index));
+            let change = Change::of(assigned, partition.min_in_sync()).under(durability, marks).in_sync(isr, may_lead);
             (change.completed(may_lead).leader() != self.node_id).then_some(partition)
         });
         leaving.collect()
