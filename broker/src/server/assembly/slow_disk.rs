@@ -2,7 +2,7 @@
 //!
 //! Latency alone would blame a sound disk under saturation, because the weakest replica holds the whole queue. But a
 //! saturated device completes requests all the time. A slow one *pauses*: it has requests in flight and completes none.
-//! The kernel's counters show that, whichever process made the requests and however short of CPU time this one is.
+//! The kernel's counters show that, whichever process made the requests.
 //!
 //! They are read while a probe runs, so the result does not depend on whether the topics sync.
 

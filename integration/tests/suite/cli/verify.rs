@@ -207,7 +207,8 @@ fn a_compacted_replica_that_lacks_a_key_is_not_intact() {
     let report = failed_verify(&cli, "t", 7);
     assert_eq!(cli.shows(DOCTOR, "t-0 differs at offset 1"), Some(7));
     cli.ok(&remedy(&report).replace("ID", "1 --yes"));
-    assert!(are_equal(&cluster, "t", &good));
+    // The repair seals the segment, so the cleaner may be replacing its file.
+    wait_until("the replicas are equal", || Ok(are_equal(&cluster, "t", &good).then_some(()))).unwrap();
 }
 
 #[test]
