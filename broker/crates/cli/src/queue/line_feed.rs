@@ -19,13 +19,14 @@ const SHELLS: [&str; 7] = ["sh", "ash", "bash", "dash", "ksh", "mksh", "zsh"];
 const MAX_SCRIPT_BYTES: u64 = 1 << 20;
 const WARNING: &str = "the job does not end with a line feed, so a shell's `read` fails on its last line. Pass \
                        --line-feed to add one, or --raw if the command needs none";
-/// A `read` command, perhaps after assignments. Captures its arguments.
-const READ: &str = r#"(?x) (?: \b(?:while|until|do|if|then|else|builtin|command)\s | [;&!({\n] ) \s*
-    (?: \w+= (?: '[^']*' | "[^"]*" | \$\([^)]*\) | \\. | [^\s'"] )* \s+ )* read\b ( (?: <& | [^;&|\n] )* )"#;
-/// A command that prints something other than its input.
-const LISTING: &str = r"(?:ls|find|seq|cat +[\w./]*\w)\b";
-/// A command that reads the rest of its input, because it names no file.
-const READS_REST: &str = r"[;&(\n]\s*(?:cat|base64|wc|\w+sum)(?: +-\w*)* *(?:[;|)\n]|>[^<\n]*\n)";
+/// A command that prints something other than its input, and the pipe after it. Captures a file's name.
+const LISTING: &str = r"[;&(\n]\s*(?:ls|find|seq|cat +([\w./]*\w))\b(?:[^;&|\n]*\| *\w)*[^;&|\n]*\|\s*";
+/// What shows, after its `while`, that a loop does not read the job's last line. Captures a file's name.
+const OTHER_INPUT: &str = r#"(?x)
+      ^[^;\n]* \bread\b [^;&|\n]* \s (?: -r?u\ *[3-9] | <&[3-9] )              # another descriptor
+    | ^[^;\n]* \bread\b [^;&|\n]* \s -r? (?: d\ *(?:''|"") | N | n\ ?1\b )     # no lines
+    | \bdone\ * (?: << | <\ +<\((?:ls|find|seq)\b | <\ *"?([\w./~-]+)"?[\s;] ) # a text, a listing or a file
+    | \bbreak\b (?s:.*) \bdone [;\s]+ (?:cat|base64|wc|\w+sum) (?:\ -\w+)* \ * (?: [;|\n] | >[^<\n]*\n )"#;
 
 #[derive(Debug)]
 pub(super) enum LineFeed {
@@ -118,66 +119,26 @@ fn regex(pattern: &str) -> Regex {
     Regex::new(pattern).expect("a valid pattern")
 }
 
-/// Whether a `while` or `until` loop may `read` the lines of the job.
+/// Whether a `while` or `until` loop may `read` the lines of the job. A loop's text runs up to the next loop.
 fn loops_over_input(script: &str) -> bool {
-    let lines = Vec::from_iter(script.lines().filter(|line| !line.trim_start().starts_with('#')));
-    let script = format!("\n{}\n", lines.join("\n").replace("\\\n", " "));
-    regex(r"\b(while|until)\s").find_iter(&script).any(|keyword| {
-        let (before, rest) = script.split_at(keyword.start());
-        let (body, after) = rest.split_at(loop_length(rest));
-        let reads_job = |arguments: &str| reads_lines(arguments) && !reads_elsewhere(before, arguments, after);
-        let leaves_rest = || body.contains("break") && regex(READS_REST).is_match(after);
-        regex(READ).captures_iter(body).any(|read| reads_job(&read[1])) && !leaves_rest()
-    })
+    let script = format!("\n{}\n", regex(r"(?m)^\s*#.*|\\\n").replace_all(script, " "));
+    let parts = Vec::from_iter(regex(r"\b(while|until)\s").split(&script));
+    // In the loop's condition, or as a command in its body.
+    let read = regex(r"(^[^;\n]*|IFS=.*|[;&!({\n]|\b(do|if|then|else))\s*\bread[\s;]");
+    let reads_job = |pair: &[&str]| read.is_match(pair[1]) && !reads_elsewhere(&script, pair[0], pair[1]);
+    script.contains("done") && parts.windows(2).any(reads_job)
 }
 
-/// Returns where the loop's `done` ends, or the last one if they do not balance. Text without any is no loop.
-fn loop_length(text: &str) -> usize {
-    let mut depth = 0;
-    let mut end = 0;
-    for keyword in regex(r"([;&)}\n]|\b(fi|esac) )\s*(do|done)\b").find_iter(text) {
-        if keyword.as_str().ends_with("do") {
-            depth += 1;
-            continue;
-        }
-        depth -= 1;
-        end = keyword.end();
-        if depth <= 0 {
-            break;
-        }
-    }
-    end
-}
-
-/// Whether these arguments of `read` leave the line feed as its delimiter.
-fn reads_lines(arguments: &str) -> bool {
-    arguments.contains(r"\n") || !regex(r" -[rs]*(d|N|n ?1\b)").is_match(arguments)
-}
-
-/// Whether a loop plainly reads a named file, a listing, a here-document or another descriptor.
-fn reads_elsewhere(before: &str, arguments: &str, after: &str) -> bool {
-    let redirections = format!("{arguments} {}", after.split([';', '|', '\n', '#']).next().unwrap_or_default());
-    let redirections = redirections.split("&&").next().unwrap_or_default();
-    if regex(r"<&0|/dev/stdin|/fd/0").is_match(&format!("{before}{redirections}")) {
-        return false;
-    }
-    // The script may have saved the job in that file.
-    let is_saved = |source: &str| {
-        let mut written = before.split('>').skip(1).chain(before.split("tee ").skip(1));
-        written.any(|rest| words(rest).next().is_some_and(|file| words(source).any(|word| word == file)))
+/// Whether the text before or after a `while` plainly gives the loop another input.
+fn reads_elsewhere(script: &str, before: &str, after: &str) -> bool {
+    let piped = match regex(r"([A-Za-z0-9_]{1,64}) *\(\)\s*\{\s*$").captures(before) {
+        Some(function) => regex(&format!(r"{LISTING}{}\b", &function[1])).captures(after),
+        None => regex(&format!(r"{LISTING}([({{][^)}}]*)?$")).captures(before),
     };
-    // The pipe may also lead to a group or function around the loop.
-    let function = regex(r"([A-Za-z0-9_]{1,64}) *\(\)\s*\{[^}]*$").captures(before);
-    let called =
-        function.and_then(|found| regex(&format!(r"[;&\n]\s*{LISTING}[^;&\n]*\| *{}\b", &found[1])).find(after));
-    let piped = regex(&format!(r"[;&(\n]\s*{LISTING}[^;&\n]*\|\s*(\{{[^}}]*|\([^)]*)?$")).find(before);
-    let redirected = format!(r#" (-r?u *[3-9]|<&[3-9]|<<|< +<\( *{LISTING}|< *["']?[\w./~-]+["']?(\s|$))"#);
-    let sources = [called, piped, regex(&redirected).find(redirections)];
-    sources.into_iter().flatten().any(|source| !source.as_str().contains("||") && !is_saved(source.as_str()))
-}
-
-fn words(text: &str) -> impl Iterator<Item = &str> {
-    text.split([' ', '\n', ';', '<', '|', '"', '\'']).filter(|word| !word.is_empty())
+    let Some(source) = piped.or(regex(OTHER_INPUT).captures(after)) else { return false };
+    // A script that names the file twice may have saved the job in it.
+    let may_be_job = source.get(1).is_some_and(|file| script.matches(file.as_str()).count() > 1);
+    !may_be_job && !regex(r"<&0|/dev/stdin|/fd/0").is_match(script)
 }
 
 #[cfg(test)]
@@ -198,6 +159,7 @@ mod tests {
             "main() {\n  while read job; do :; done\n}\nmain \"$@\"",
             "if true; then\n  while LC_ALL=C IFS=$'\\t' read -t 5 a b; do :; done\nfi",
             "cat | while read job; do :; done",
+            "cat -s | while read job; do :; done",
             "ls; cat \"$@\" | tr , ' ' | (while read a b; do :; done)",
             "ls out || while read job; do :; done",
             "while read job; do for i in 1 2; do curl $job && break; done; done; echo done; cat log",
@@ -208,6 +170,11 @@ mod tests {
             "until ! read job; do if true; then :; fi done",
             "exec 3<&0; while read -u 3 job; do :; done",
             "cat >job; while read line; do :; done <job",
+            "dd of=saved; while read line; do :; done <saved",
+            "tee -a saved >/dev/null; while read line; do :; done <saved",
+            "while IFS=';' read a b; do :; done",
+            "while :; do\n  IFS= read -r job || break\ndone",
+            "while read job # skips -d\ndo :; done",
             "cat > /tmp/job; cat /tmp/job | while read line; do :; done",
         ] {
             assert!(loops_over_input(script), "{script}");
@@ -217,6 +184,7 @@ mod tests {
             "read header; cat",
             "until curl -T - host; do echo cannot read it; done",
             "while read name; do :; done < <(find .); sha256sum",
+            "find . 2>/dev/null | sort | while read name; do :; done; sha256sum",
             "cat /etc/hosts | while read host; do :; done; sha256sum",
             "while read header; do [ -z $header ] && break; done; cat",
             "# once; while read job\ncat",
