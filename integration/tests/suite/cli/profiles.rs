@@ -95,6 +95,7 @@ fn no_way_of_naming_a_cluster_falls_back_to_the_default_in_silence() {
     expect(&format!("topic list -X bootstrap.server={there}"), &[], 2, "-X bootstrap.servers");
     expect("topic delete t -y", &[("GOATQ_BOOTSTRAP_SERVERS", &there)], 2, "seems to name another cluster");
     expect("topic delete t", &[("RPK_BROKERS", &there)], 2, "(from RPK_BROKERS)");
+    expect("topic alter t -c retention.ms=30d", &[("GOATQ_BROKERS", "3")], 0, "(from profile production)");
     expect("topic list", &[("GOATQ_BOOTSTRAP_SERVER", "")], 0, "is empty");
     default.ok("topic describe t");
 }
@@ -113,6 +114,9 @@ fn a_property_without_effect_gets_a_warning_that_omits_its_value() {
         ("sasl.password=s3cret", "client.id", "does not include SASL"),
         ("\nsecurity_protocol=SSL", "client.id", "line 2 of file; did you mean security.protocol?"),
         ("bootstrap.servers=a\nbrokers=b", "client.id", "ignoring brokers"),
+        ("spring.kafka.bootstrap-servers=a", "client.id", "did you mean bootstrap.servers?"),
+        ("value.converter=a\nconfig.storage.topic=a\ntopic=a\nhost=a\nprofile=a", "client.id", ""),
+        ("bootstrap.servers=a\nproducer.bootstrap.servers=a", "client.id", ""),
         ("acks=all\nschema.registry.url=a\nbasic.auth.user.info=a\ns3cret", "client.id", ""),
     ] {
         std::fs::write(home.path().join("file"), file).unwrap();

@@ -28,7 +28,9 @@ pub(super) fn check_spelling(servers: &str) -> Option<String> {
     for (name, value) in std::env::vars_os() {
         let name = name.to_string_lossy();
         let Some(known) = intended(&name) else { continue };
-        if value.is_empty() || share_a_broker(servers, &value.to_string_lossy()) {
+        let value = value.to_string_lossy();
+        // A script's own `GOATQ_BROKERS=3` is a count.
+        if value.bytes().all(|byte| byte.is_ascii_digit()) || share_a_broker(servers, &value) {
             continue;
         }
         warn(&format!("ignoring the variable {name}; did you mean {known}?"));
@@ -53,6 +55,7 @@ mod tests {
             assert_eq!(intended(name), Some(SERVER_VARIABLE), "{name}");
         }
         assert_eq!(intended("GOATQ_PROFIL"), Some(PROFILE_VARIABLE));
+        assert_eq!(["GOATQ_NUM_BROKERS", "GOATQ_SOURCE_BOOTSTRAP_SERVERS"].map(intended), [None; 2]);
         let settings = goatq_config::table::broker_keys().map(|key| key.name.replace('.', "_"));
         let others = ["CONFIG", "PROFILE", "PORT", "BOOTSTRAP_PORT", "BROKER_PORT", "BOOTSTRAP_SERVICE_HOST"];
         for name in settings.chain(others.map(str::to_owned)) {

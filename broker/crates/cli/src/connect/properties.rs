@@ -28,7 +28,8 @@ const RPK_KEYS: [(&str, &str); 7] = [
     ("tls.key", "ssl.key.location"),
     ("tls.insecure_skip_verify", "enable.ssl.certificate.verification"),
 ];
-/// Keys that no client knows, and by which a user can only mean a cluster.
+const ADDRESS_KEYS: [&str; 4] = [SERVERS, "bootstrap.server", "brokers", "metadata.broker.list"];
+/// In `-X`, these can only mean a cluster. In a file, they may be an application's.
 const CLUSTER_WORDS: [&str; 11] =
     ["addr", "address", "addresses", "b", "cluster", "host", "hosts", "profile", "seeds", "server", "servers"];
 
@@ -43,6 +44,10 @@ pub(super) fn canonical(key: &str) -> &str {
 
 fn is_known(key: &str) -> bool {
     key.starts_with("config.providers.") || CLIENT_KEYS.split_whitespace().any(|known| known == canonical(key))
+}
+
+fn is_used(key: &str) -> bool {
+    USED.iter().any(|prefix| key.starts_with(prefix))
 }
 
 fn dotted(name: &str) -> String {
@@ -63,18 +68,17 @@ pub(super) fn resembles(name: &str, known: &str) -> bool {
     name.len().abs_diff(known.len()) <= 1 && nearest(&name, std::iter::once(known.as_str())).is_some()
 }
 
-/// Whether a key or variable is a name for the bootstrap brokers, perhaps misspelled or with a prefix.
+/// Whether a key or variable is a name for the bootstrap brokers, perhaps misspelled.
 pub(super) fn resembles_address(name: &str) -> bool {
-    let name = dotted(name);
-    let keys = [SERVERS, "bootstrap.server", "brokers", "metadata.broker.list"];
-    let is_similar = keys.iter().any(|key| name.ends_with(key) || resembles(&name, key));
-    (is_similar || name.ends_with("broker.list")) && broker_key(&name).is_none()
+    ADDRESS_KEYS.iter().any(|key| resembles(name, key)) && broker_key(&dotted(name)).is_none()
 }
 
 /// Whether a key seems to name a cluster, although no command reads it.
 pub(super) fn is_unread_address(key: &str) -> bool {
     let name = dotted(key);
-    !is_known(key) && (resembles_address(key) || name.starts_with("bootstrap") || CLUSTER_WORDS.contains(&&*name))
+    let ends_like_one = name.ends_with("broker.list") || ADDRESS_KEYS.iter().any(|known| name.ends_with(known));
+    let is_similar = ends_like_one || resembles_address(key) || name.starts_with("bootstrap");
+    is_similar && !is_known(key) && broker_key(&name).is_none()
 }
 
 /// Parses the values of `-X`. Clap's error would repeat the value.
@@ -82,14 +86,14 @@ pub(super) fn from_flags(pairs: &[String]) -> anyhow::Result<Properties> {
     let mut all = Properties::new();
     for pair in pairs {
         let (key, value) = parse::key_value(pair).map_err(|_| exit::usage("--command-property takes KEY=VALUE"))?;
-        if is_unread_address(&key) {
+        if is_unread_address(&key) || CLUSTER_WORDS.contains(&dotted(&key).as_str()) {
             return Err(exit::usage(format!("-X {key} cannot name the cluster; use -b, --profile or -X {SERVERS}")));
         }
         let name = canonical(&key);
         if !is_known(name) {
             let hint = suggestion(name).map(|known| format!("; did you mean {known}?")).unwrap_or_default();
             warn(&format!("ignoring -X {key}, which is no property of Kafka's clients{hint}"));
-        } else if !USED.iter().any(|prefix| name.starts_with(prefix)) {
+        } else if !is_used(name) {
             warn(&format!("ignoring -X {key}: commands read only the address, TLS and SASL; --help lists the flags"));
         }
         if let Some(earlier) = all.insert(name.to_owned(), value.clone())
@@ -102,7 +106,7 @@ pub(super) fn from_flags(pairs: &[String]) -> anyhow::Result<Properties> {
     Ok(all)
 }
 
-/// Reads a file of client properties. Applications share such files, so a key that is like no known one is theirs.
+/// Reads a file of client properties. Applications share such files, so a key unlike those in use is theirs.
 pub(crate) fn read_file(path: &Path) -> anyhow::Result<Properties> {
     let content = providers::read_file(path)?;
     let all = parse_file(&content)?;
@@ -112,11 +116,19 @@ pub(crate) fn read_file(path: &Path) -> anyhow::Result<Properties> {
             warn(&format!("{ignoring}, because another line names the brokers too"));
         } else if !is_known(&entry.key)
             && let Some(known) = suggestion(&entry.key)
+            && is_used(known)
+            && (resembles(&entry.key, known) || is_connection_setting(&entry.key, &all))
         {
             warn(&format!("{ignoring}; did you mean {known}?"));
         }
     }
     Ok(all)
+}
+
+/// Whether an unknown key is about TLS or SASL, or is the only address of its file.
+fn is_connection_setting(key: &str, all: &Properties) -> bool {
+    let is_only_address = is_unread_address(key) && !all.contains_key(SERVERS);
+    is_only_address || ["sasl.", "security.", "ssl.", "tls."].iter().any(|prefix| key.starts_with(prefix))
 }
 
 /// The Java client's name for a key overrules the other names, as it does when that client reads the file.
