@@ -80,7 +80,7 @@ pub struct ClientArgs {
     accepts_old_kafka: bool,
 }
 
-fn warn(text: &str) {
+pub(crate) fn warn(text: &str) {
     eprintln!("goatq: warning: {}", escape(text));
 }
 

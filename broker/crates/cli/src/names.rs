@@ -3,8 +3,8 @@
 use goatq_admin::{AdminError, ErrorKind};
 use goatq_runtime::re2::{Alphabet, Pattern};
 
+use crate::connect::warn;
 use crate::exit::usage;
-use crate::table::escape;
 
 const PATTERN_HINT: &str = "a pattern is a regular expression for the whole name, such as 'orders.*'";
 
@@ -55,7 +55,7 @@ impl<'a> Names<'a> {
         if is_required && unmatched.len() == self.patterns.len() {
             return Err(AdminError::new(ErrorKind::NotFound, message));
         }
-        eprintln!("goatq: warning: {}", escape(&message));
+        warn(&message);
         Ok(())
     }
 

@@ -32,6 +32,7 @@ fn patterns_select_whole_names_and_a_deletion_lists_them_first() {
         let stderr = |line| String::from_utf8(cli.output(&format!("{noun} {line}"), b"").stderr).unwrap();
         assert!(stderr("delete test-.* -y").contains("pass --regex"));
         let asked = stderr("delete -r test-.*");
+        assert_eq!(asked.matches("Cluster ").count(), 1, "{asked}");
         let (listed, _) = asked.split_once(&format!("Delete these 2 {noun}s")).unwrap();
         assert!(listed.contains("\ntest-1 ") && listed.contains("\ntest-2 ") && !listed.contains("my-"), "{asked}");
         assert_eq!(names("list"), json!(NAMES));

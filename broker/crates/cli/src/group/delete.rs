@@ -39,7 +39,6 @@ impl Delete {
             return args.finish(&found, || summaries(&found));
         }
         if self.regex && !found.is_empty() {
-            args.check_target()?;
             // The list goes where the question goes, so that a redirection cannot hide it.
             eprintln!("{}", summaries(&found));
         }

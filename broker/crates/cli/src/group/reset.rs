@@ -13,7 +13,7 @@ use goatq_admin::{Admin, AdminError, ErrorKind};
 
 use super::Topics;
 use super::offsets_file::{self, Row};
-use crate::connect::ClientArgs;
+use crate::connect::{ClientArgs, warn};
 use crate::exit::usage;
 use crate::parse;
 use crate::table::{Table, count, escape, optional};
@@ -167,10 +167,6 @@ impl Reset {
         }
         Ok(escape(&format!("Reset {offsets} of {groups}.")))
     }
-}
-
-fn warn(text: &str) {
-    eprintln!("goatq: warning: {}", escape(text));
 }
 
 /// Warns of each wanted offset that is outside its log.

@@ -35,7 +35,6 @@ impl Delete {
             return args.finish(&topics, || summaries(&topics, false).or("No topics."));
         }
         if self.regex && !existing.is_empty() {
-            args.check_target()?;
             // The list goes where the question goes, so that a redirection cannot hide it.
             eprintln!("{}", summaries(&listed(admin, &existing).await?, false));
         }
