@@ -49,7 +49,7 @@ const ESCAPES = /\\u[dD][89abAB][\da-fA-F]{2}\\u[dD][c-fC-F][\da-fA-F]{2}|\\u[\d
 const STAYS_ESCAPED = /["\\/\p{Cc}\p{Cs}\u00a0\u200b-\u200f\u2028-\u202f\u2060-\u206f\ufeff]/u;
 
 /** Replaces an escape such as \u00fc in JSON, unless JSON needs it or its character is invisible. */
-function readableJson(text: string) {
+export function readableJson(text: string) {
   if (!/^\ufeff?[ \t\r\n]*[{["]/.test(text)) return text;
   return text.replace(ESCAPES, (escape) => {
     const character: string = JSON.parse(`"${escape}"`);

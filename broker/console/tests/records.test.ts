@@ -92,7 +92,9 @@ test("the text of a record's dialog finds that record", async () => {
 
 test("a record is sent again with the same bytes, except for its edits", async () => {
   const long = "a\r\n".repeat(3) + "b ".repeat(51_000);
+  const escaped = String.raw`"M\u00fcller"`;
   const cases = [
+    { key: escaped, value: escaped, text: `"Möller"`, edited: `"Möller"` },
     { key: null, value: null, text: "new", edited: "new" },
     { key: "", value: binary("00".repeat(800_000)), text: "ff", edited: binary("ff") },
     { key: "a\rb\n", value: long, text: "c\nd", edited: "c\r\nd" },
@@ -113,6 +115,7 @@ test("a record is sent again with the same bytes, except for its edits", async (
     await tab.page.getByTitle("Show the record").click();
     await tab.press("Send again");
     if (value === long) assert.equal(await tab.page.locator("[name=value]").inputValue(), long.replaceAll("\r", ""));
+    if (value === escaped) assert.equal(await tab.page.locator("[name=value]").inputValue(), `"Müller"`);
     await tab.fill({ Value: text, "Headers to add": "try=2" });
     await tab.page.getByRole("checkbox", { name: "trace" }).uncheck();
     await tab.screenshot(`resend-${offset}`);

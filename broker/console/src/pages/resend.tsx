@@ -2,7 +2,7 @@
 import { useMemo, useState } from "preact/hooks";
 import { call, url } from "../api";
 import { Field, type Fields, Form, optionalNumber, pairs } from "../components/forms";
-import { hex, isText, preview, toBytes } from "../payload";
+import { hex, isJson, isText, preview, readableJson, toBytes } from "../payload";
 import type { KafkaRecord, Part, Resent } from "../types";
 import { EncodingFields, payload } from "./produce";
 
@@ -36,7 +36,9 @@ function wholeDraft(record: KafkaRecord, part: Part): Draft {
 
 function draftOf(record: KafkaRecord, part: Part): Draft {
   const draft = wholeDraft(record, part);
-  return draft.text.length > MAX_EDITED_CHARACTERS ? { ...draft, text: "", isTooLarge: true } : draft;
+  if (draft.text.length > MAX_EDITED_CHARACTERS) return { ...draft, text: "", isTooLarge: true };
+  // A key keeps its escapes, because partitioning and compaction go by its bytes.
+  return part === "value" && isJson(draft.text) ? { ...draft, text: readableJson(draft.text) } : draft;
 }
 
 /** Returns undefined if the user has not changed the part. */

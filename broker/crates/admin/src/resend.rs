@@ -33,8 +33,11 @@ impl Admin {
         let is_past_end = self.seek(topic, &[partition], Position::Offset(offset), false).await?.at_end();
         let found = if is_past_end { None } else { self.record_at(topic, partition, offset).await? };
         let original = found.ok_or_else(|| {
-            let cause =
-                if is_past_end { "the log ends before it" } else { "retention or compaction may have removed it" };
+            let cause = if is_past_end {
+                "the log ends before it"
+            } else {
+                "the record was removed, or the offset holds a transaction marker"
+            };
             AdminError::new(
                 ErrorKind::NotFound,
                 format!("{topic}-{partition} has no record at offset {offset}; {cause}"),
@@ -88,15 +91,29 @@ impl Resend<'_> {
         }
         let stays = topic == self.topic && copy.key == original.key;
         let copy = NewRecord { partition: partition.or(stays.then_some(original.partition)), timestamp, ..copy };
-        let id = copy.headers.iter().rfind(|(name, _)| name == MESSAGE_ID);
-        let warning = id.is_some_and(|id| original.headers.contains(id)).then(|| {
-            format!(
-                "a partition that has recently had this {MESSAGE_ID} drops the copy; remove that header to prevent it"
-            )
-        });
+        let has_id = copy.headers.iter().any(|(name, _)| name == MESSAGE_ID);
         let mut producer = admin.producer(topic, false).await?;
         // The original may have fitted its topic only because its producer compressed it.
         producer.compresses = true;
-        Ok(Resent { produced: single(producer.send(&[copy]).await?)?, warning })
+        let produced: Produced = single(producer.send(&[copy]).await?)?;
+        let warning = if has_id { check_stored(admin, topic, produced).await? } else { None };
+        Ok(Resent { produced, warning })
+    }
+}
+
+/// A queue acknowledges a duplicate that it drops. Returns a warning if the copy cannot be read back.
+async fn check_stored(admin: &Admin, topic: &str, produced: Produced) -> Result<Option<String>> {
+    let Produced { partition, offset } = produced;
+    match admin.record_at(topic, partition, offset).await {
+        Ok(Some(_)) => Ok(None),
+        Ok(None) => {
+            let message =
+                format!("{topic}-{partition} dropped the copy as a duplicate; remove the header {MESSAGE_ID}");
+            Err(AdminError::new(ErrorKind::Conflict, message))
+        }
+        Err(error) => Ok(Some(format!(
+            "a queue drops a repeated {MESSAGE_ID}, and the copy could not be read back: {}",
+            error.message
+        ))),
     }
 }

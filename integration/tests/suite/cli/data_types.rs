@@ -27,6 +27,7 @@ fn counts_of_windows_are_produced_shown_filtered_and_edited() {
     assert_eq!(consume("--where @.key.key=='b'&&@.value>9"), "20000000\n");
     cli.fails("topic consume counts --exit --value-type integer", 1, "has 4; it may need --value-type long");
     cli.fails("topic produce counts --value-type long --value 1.5", 1, "cannot read `1.5` as long");
+    cli.fails("topic produce counts --value-type long --value=", 1, "cannot read `` as long");
 
     let line = consume("-n 1 --json");
     cli.pipe("topic produce counts --from-json", &line);
@@ -37,6 +38,19 @@ fn counts_of_windows_are_produced_shown_filtered_and_edited() {
     cli.fails("topic resend counts -p 0 -o 0 --value 9", 2, "such as --value-type long");
     cli.ok("topic resend counts -p 0 -o 0 --value -9 --value-type long");
     assert_eq!(consume("--contains a@"), "7\n7\n8\n-9\n");
+    cli.pipe("topic produce counts --key-type integer --key -1 --value-type long", "\n1\n");
+    assert_eq!(cli.ok("topic consume counts -o 5 --exit --key-type integer -f %k"), "-1");
+}
+
+#[test]
+fn resend_fails_if_a_queue_drops_the_copy() {
+    let (_node, cli) = start();
+    cli.ok("topic create jobs -c queue.enable=true");
+    cli.ok("topic produce jobs --value a -H goatq-message-id=1");
+    cli.fails("topic resend jobs -p 0 -o 0 --value b", 1, "dropped the copy as a duplicate");
+    assert_eq!(cli.json("topic resend jobs -p 0 -o 0 --value c -H goatq-message-id=2")["warning"], Value::Null);
+    cli.ok("topic resend jobs -p 0 -o 0 --remove-header goatq-message-id");
+    assert_eq!(cli.ok("topic consume jobs --exit"), "a\nc\na\n");
 }
 
 #[test]

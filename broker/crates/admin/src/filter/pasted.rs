@@ -10,7 +10,8 @@ use crate::shown::{from_hex, is_text};
 
 /// Fewer pairs of digits, such as `20 30`, are more likely to be meant as text than as the hex of text.
 const MIN_HEX_BYTES_IN_TEXT: usize = 4;
-const SPACE: &str = "[[:space:]]";
+/// A browser copies a no-break space as a plain one.
+const SPACE: &str = "[[:space:]\u{a0}]";
 /// Indentation adds and removes white space around these characters.
 const JSON_PUNCTUATION: &str = "{}[],:";
 

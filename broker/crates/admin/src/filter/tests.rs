@@ -181,6 +181,7 @@ fn text_from_a_shown_record_finds_it() {
         (r#"\"c\":25"#, json, true),
         ("one two", b"one\r\n\ttwo", true),
         (r"one\r\n", b"one\r\n\ttwo", true),
+        ("12 345 €", "12\u{a0}345\u{a0}€".as_bytes(), true),
         ("a, b", b"a,b", false),
         ("00 FF", b"a\0\xff", true),
         ("41 00", b"a\0\xff", false),

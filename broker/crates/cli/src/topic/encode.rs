@@ -81,9 +81,9 @@ impl Encoding {
         self.encoder.is_some()
     }
 
-    /// Whether empty input stands for no value at all, as with JSON or numbers.
-    pub(super) fn needs_text(&self) -> bool {
-        self.is_on() || self.data_type.is_some_and(|data_type| data_type.encode("").is_err())
+    /// Whether the part has a type without an empty value, such as a number.
+    pub(super) fn refuses_empty_text(&self) -> bool {
+        self.data_type.is_some_and(|data_type| data_type.encode("").is_err())
     }
 
     /// Null stays null.

@@ -37,7 +37,7 @@ pub(crate) struct Input {
     #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
     pub(crate) value: Vec<String>,
     /// The key of every record.
-    #[arg(long, short)]
+    #[arg(long, short, allow_negative_numbers = true)]
     key: Option<String>,
     /// Split each line into key and value at the first occurrence of this text (\t for a tab).
     #[arg(long, short = 'K', value_name = "TEXT", conflicts_with = "key")]
@@ -196,7 +196,9 @@ impl Input {
     /// Converts the lines up to the first invalid one.
     async fn chunk(&self, lines: &[Bytes], first_number: usize, encodings: &mut Encodings<'_>) -> Chunk {
         let (mut chunk, now) = (Chunk::default(), SystemClock::new().wall_ms());
-        let skips_blank_lines = self.from_json || encodings.value.needs_text() && !self.tombstone;
+        // A blank line is no JSON value and no number. An empty `--value` must still fit its type.
+        let needs_text = encodings.value.is_on() || self.value.is_empty() && encodings.value.refuses_empty_text();
+        let skips_blank_lines = self.from_json || needs_text && !self.tombstone;
         for (line, number) in lines.iter().zip(first_number..) {
             if skips_blank_lines && line.trim_ascii().is_empty() {
                 continue;
