@@ -35,7 +35,7 @@ struct Committed {
 }
 
 impl Committed {
-    fn observe(&mut self, view: &NodeView, replica: &Partition) {
+    fn observe(&mut self, view: &NodeView, replica: &Partition, newest: &MetadataImage) {
         // The replica acts on some metadata between these two.
         let images = [view.node.image(), view.node.controller().image()];
         let is_new = replica.high_watermark() > self.end || images[1].applied_index > self.metadata_index;
@@ -43,7 +43,9 @@ impl Committed {
             return;
         }
         self.metadata_index = self.metadata_index.max(images[1].applied_index);
-        self.has_had_majority |= images.iter().any(|image| has_majority(image, replica));
+        // A follower can learn of a high watermark before the metadata by which its leader has advanced it.
+        self.has_had_majority |=
+            has_majority(newest, replica) || images.iter().any(|image| has_majority(image, replica));
         let [applied, received] = images.map(|image| strict_epoch(&image, replica));
         let epoch = if replica.is_leader() && applied == received { applied } else { None };
         if replica.high_watermark() > self.end {
@@ -79,12 +81,13 @@ fn strict_epoch(image: &MetadataImage, replica: &Partition) -> Option<i32> {
 
 impl Invariant for IsrHasCommitted {
     fn check(&mut self, nodes: &[NodeView]) -> Result<(), String> {
+        keep_newest_metadata(&mut self.newest, nodes);
         for view in nodes {
             for partition in view.node.partitions().all() {
-                self.committed.entry((partition.topic_id(), partition.index())).or_default().observe(view, &partition);
+                let committed = self.committed.entry((partition.topic_id(), partition.index())).or_default();
+                committed.observe(view, &partition, &self.newest);
             }
         }
-        keep_newest_metadata(&mut self.newest, nodes);
         for view in nodes {
             for partition in view.node.partitions().all() {
                 let key = (partition.topic_id(), partition.index());
