@@ -5,9 +5,10 @@ mod tests;
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use futures_util::{TryStreamExt, stream};
-use http_body_util::{BodyExt, StreamBody};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use http_body_util::{BodyExt, BodyStream, StreamBody};
 use object_store::client::{HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpResponseBody, HttpService};
 use reqwest::{Method, StatusCode};
 use tokio::sync::watch;
@@ -17,6 +18,8 @@ use tokio::time::{Instant, sleep, timeout};
 const CHUNK_BYTES: usize = 64 << 10;
 /// What Linux lets a socket buffer by default. These bytes leave unobserved.
 const MAX_BUFFERED_BYTES: usize = 4 << 20;
+/// How much of a response an attempt reads itself. The largest page of a listing fits.
+const MAX_READ_AHEAD_BYTES: usize = 8 << 20;
 /// The pauses before the further attempts of a request that has outlasted the retry period.
 const LATE_BACKOFFS: [Duration; 3] = [Duration::from_millis(100), Duration::from_millis(500), Duration::from_secs(2)];
 /// A store that leaves this many attempts unanswered is down.
@@ -44,7 +47,7 @@ impl HttpService for TransferClient {
         'a: 'f,
         Self: 'f,
     {
-        Box::pin(async move { Ok(self.send(request).await?.map(|body| download(body, self.timeout))) })
+        Box::pin(self.send(request))
     }
 }
 
@@ -77,10 +80,22 @@ impl TransferClient {
     }
 
     async fn attempt(&self, request: HttpRequest) -> Result<HttpResponse> {
-        if request.method() == Method::PUT && request.body().content_length() > CHUNK_BYTES {
-            return self.upload(request).await;
-        }
-        timeout(self.timeout, self.client.call(request)).await.unwrap_or_else(|_| Err(stalled(self.timeout)))
+        let is_put = request.method() == Method::PUT;
+        let response = if is_put && request.body().content_length() > CHUNK_BYTES {
+            self.upload(request).await?
+        } else {
+            timeout(self.timeout, self.client.call(request)).await.map_err(|_| stalled(self.timeout))??
+        };
+        let (head, body) = response.into_parts();
+        let wanted_bytes = match head.status {
+            // S3 sends the head of a completion long before its result.
+            StatusCode::OK if !is_put => MAX_READ_AHEAD_BYTES,
+            // The bucket continues a range that has begun.
+            StatusCode::PARTIAL_CONTENT => 1,
+            _ => 0,
+        };
+        let body = read_ahead(download(body, self.timeout), wanted_bytes).await?;
+        Ok(HttpResponse::from_parts(head, body))
     }
 
     async fn upload(&self, request: HttpRequest) -> Result<HttpResponse> {
@@ -113,6 +128,18 @@ fn download(body: HttpResponseBody, limit: Duration) -> HttpResponseBody {
         let frame = timeout(limit, body.frame()).await.map_err(|_| stalled(limit))?.transpose()?;
         Result::Ok(frame.map(|frame| (frame, body)))
     })))
+}
+
+/// Waits for the first bytes of a body, so that a response that breaks off is repeated like one that never began.
+async fn read_ahead(mut body: HttpResponseBody, mut wanted_bytes: usize) -> Result<HttpResponseBody> {
+    let mut frames = Vec::new();
+    while wanted_bytes > 0
+        && let Some(frame) = body.frame().await.transpose()?
+    {
+        wanted_bytes = wanted_bytes.saturating_sub(frame.data_ref().map_or(0, Bytes::len));
+        frames.push(Result::Ok(frame));
+    }
+    Ok(HttpResponseBody::new(StreamBody::new(stream::iter(frames).chain(BodyStream::new(body)))))
 }
 
 /// `object_store` does not repeat a deletion that may have arrived. That is safe here, where a missing object counts as

@@ -128,6 +128,31 @@ async fn an_unanswered_request_is_repeated_even_after_the_retry_period() {
     server.await.unwrap();
 }
 
+#[tokio::test]
+async fn a_listing_that_breaks_off_is_repeated() {
+    let (listener, bucket, key) = store_with_retry("60s", Duration::from_secs(60)).await;
+    let server = tokio::spawn(async move {
+        let body = "<ListBucketResult><CommonPrefixes><Prefix>object/a/</Prefix></CommonPrefixes></ListBucketResult>";
+        for sent in [&body[..20], body] {
+            let response = format!("HTTP/1.1 200 \r\ncontent-length: {}\r\n\r\n{sent}", body.len());
+            accept(&listener).await.write_all(response.as_bytes()).await.unwrap();
+        }
+    });
+    assert_eq!(bucket.folders(&key).await.unwrap(), ["a"]);
+    server.await.unwrap();
+}
+
+#[tokio::test]
+async fn a_range_that_stalls_before_its_first_byte_is_repeated() {
+    let (listener, bucket, key) = store("2s").await;
+    let server = tokio::spawn(async move {
+        let _silent = begin_range(&listener, 0).await;
+        begin_range(&listener, 0).await.write_all(&[7; 40]).await.unwrap();
+    });
+    assert_eq!(bucket.get_range(&key, 0..40).await.unwrap(), vec![7_u8; 40]);
+    server.await.unwrap();
+}
+
 /// Takes an upload of two parts, and responds to its completion with `NoSuchUpload`.
 async fn forget_upload(listener: TcpListener, has_object: bool) {
     let mut last_part = Vec::new();
