@@ -280,11 +280,14 @@ async fn restore(admin: &Admin, client: &ClientArgs, arguments: &RestoreArgs) ->
         let (topics, groups) = (count(restored.topics.len(), "topic"), count(restored.groups.len(), "group"));
         let from = format!("from backup {} as of {}", restored.backup, restored.time);
         let text = match options.dry_run {
-            true => with_lines(format!("Would restore {topics} {from}."), "Topic", &restored.topics),
+            true => format!("Would restore {topics} {from}."),
             false => format!("Restored {topics} and {groups} {from}; copied {}.", size(restored.copied_bytes)),
         };
-        let text = with_lines(with_lines(text, "Warning", &restored.warnings), "Access", &restored.access);
-        with_lines(text, "Not in backups", &restored.not_restored)
+        let mut text = with_lines(text, "Warning", &restored.warnings);
+        if arguments.dry_run {
+            text = with_lines(text, "Topic", &restored.topics);
+        }
+        with_lines(with_lines(text, "Access", &restored.access), "Not in backups", &restored.not_restored)
     })
 }
 

@@ -41,12 +41,14 @@ pub(crate) struct Pin {
     here: String,
     /// The topics that would keep fewer records under this cluster's default.
     at_risk: Vec<String>,
+    /// Whether a restore sets the source's value anyway, with the backup's cluster-wide configs.
+    pub(crate) is_restored: bool,
 }
 
 impl Pin {
     pub(crate) fn new(key: &str, source: &str, own_defaults: &BTreeMap<String, String>) -> Self {
         let here = own_defaults.get(key).cloned().unwrap_or_default();
-        Self { key: key.to_owned(), source: source.to_owned(), here, at_risk: Vec::new() }
+        Self { key: key.to_owned(), source: source.to_owned(), here, at_risk: Vec::new(), is_restored: false }
     }
 
     /// Notes a topic that inherits the default on the source, where it has this cleanup policy.
@@ -63,7 +65,7 @@ impl Pin {
     }
 
     /// Returns whether the source's value is a higher limit, under which a topic keeps or accepts more.
-    pub(crate) fn is_higher(&self) -> bool {
+    fn is_higher(&self) -> bool {
         limit(&self.source) > limit(&self.here)
     }
 
@@ -73,7 +75,7 @@ impl Pin {
 
     /// Describes the loss that the removal of the pin would cause, if any.
     pub(crate) fn risk(&self) -> Option<String> {
-        let Self { key, source, here, at_risk } = self;
+        let Self { key, source, here, at_risk, .. } = self;
         let what = format!(
             "{key} defaults to {source} on the source and {here} here, so only a topic config protects these topics"
         );
@@ -127,7 +129,7 @@ impl Mirrors {
         let mut defaults = self.topic_defaults();
         let mut lacking = Vec::new();
         for pin in pins.iter().filter(|pin| LIMITS.contains(&pin.key.as_str())) {
-            if adopted.contains_key(pin.broker_key()) {
+            if pin.is_restored || adopted.contains_key(pin.broker_key()) {
                 defaults.insert(pin.key.clone(), pin.source.clone());
             } else {
                 lacking.push(pin);

@@ -184,9 +184,8 @@ impl Mirrors {
                 let policy = topic.configs.get(POLICY).or(restore.topic_defaults.get(POLICY));
                 pin.add_topic(&topic.name, policy.map_or("delete", String::as_str));
             }
-            if !is_settled || pin.is_higher() {
-                pins.push(pin);
-            }
+            pin.is_restored = is_settled;
+            pins.push(pin);
         }
         pins
     }

@@ -90,6 +90,18 @@ fn adopting_an_unlimited_retention_names_the_size_limit_first() {
 }
 
 #[test]
+fn restoring_an_unlimited_retention_over_a_chosen_one_names_the_risk_first() {
+    let source = start(&["log.retention.bytes=7654321"], &["t"]);
+    succeeds(&source, "cluster config set log.retention.ms=-1");
+    let folder = tempfile::tempdir().unwrap();
+    succeeds(&source, &format!("backup create {}", folder.path().display()));
+    let node = start(&["log.retention.hours=168"], &[]);
+    let output = succeeds(&node, &format!("backup restore {} --dry-run", folder.path().display()));
+    let risk = output.find("RISK: new topics grow").expect(&output);
+    assert!(output.find("Topic: t") > Some(risk), "{output}");
+}
+
+#[test]
 fn a_restore_adopts_defaults_only_with_the_configs() {
     let source = start(&[], &["t"]);
     let folder = tempfile::tempdir().unwrap();
