@@ -10,7 +10,8 @@ use goatq_protocol::message::delete_topics::DeleteTopicState;
 use goatq_protocol::message::list_offsets::{LATEST_TIMESTAMP, ListOffsetsPartition, ListOffsetsTopic};
 use goatq_protocol::message::metadata::{MetadataRequestTopic, MetadataResponseTopic};
 use goatq_protocol::message::{
-    CreateTopicsRequest, DeleteTopicsRequest, ListOffsetsRequest, MetadataRequest, MetadataResponse,
+    CreateTopicsRequest, CreateTopicsResponse, DeleteTopicsRequest, ListOffsetsRequest, MetadataRequest,
+    MetadataResponse,
 };
 use goatq_protocol::{ErrorCode, Uuid};
 
@@ -46,7 +47,7 @@ pub(crate) async fn create(bootstrap: &str, topics: &[String], spec: &TopicSpec)
     let request = create_request(topics, spec);
     let clock = Clock::start();
     let response = loop {
-        let response = connection.call(&request).await?;
+        let response = send_create(&mut connection, &request).await?;
         if !response.topics.iter().any(lacks_brokers) || clock.now() > BROKERS_TIMEOUT {
             break response;
         }
@@ -74,6 +75,25 @@ pub(crate) fn create_request(topics: &[String], spec: &TopicSpec) -> CreateTopic
         ..CreatableTopic::default()
     });
     CreateTopicsRequest { topics: topics_to_create.collect(), ..CreateTopicsRequest::default() }
+}
+
+pub(crate) async fn send_create(
+    connection: &mut Connection,
+    request: &CreateTopicsRequest,
+) -> Result<CreateTopicsResponse> {
+    let response = connection.call(request).await?;
+    if response.topics.iter().any(|topic| topic.error_code == ErrorCode::NotController.code()) {
+        return open_controller(connection).await?.call(request).await;
+    }
+    Ok(response)
+}
+
+/// Connects to the controller. In a cluster with ZooKeeper, no other broker creates or deletes topics.
+async fn open_controller(connection: &mut Connection) -> Result<Connection> {
+    let response = metadata(connection, &[]).await?;
+    let controller = response.brokers.iter().find(|broker| broker.node_id == response.controller_id);
+    let controller = controller.context("the cluster has no controller")?;
+    Connection::open(&format!("{}:{}", controller.host, controller.port)).await
 }
 
 pub(crate) fn lacks_brokers(topic: &CreatableTopicResult) -> bool {
@@ -119,7 +139,11 @@ pub(crate) async fn delete(bootstrap: &str, topics: &[String]) -> Result<()> {
     let names: Vec<ByteString> = topics.iter().map(|name| name.as_str().into()).collect();
     let states = names.iter().map(|name| DeleteTopicState { name: Some(name.clone()), ..DeleteTopicState::default() });
     let request = DeleteTopicsRequest { topics: states.collect(), topic_names: names.clone(), timeout_ms: 30_000 };
-    for response in connection.call(&request).await?.responses {
+    let mut responses = connection.call(&request).await?.responses;
+    if responses.iter().any(|topic| topic.error_code == ErrorCode::NotController.code()) {
+        responses = open_controller(&mut connection).await?.call(&request).await?.responses;
+    }
+    for response in responses {
         if response.error_code != ErrorCode::UnknownTopicOrPartition.code() {
             check(response.error_code).with_context(|| format!("deleting {}", response.name.unwrap_or_default()))?;
         }

@@ -165,6 +165,7 @@ fn distinct(names: Vec<String>) -> Vec<String> {
 fn selected_workloads(args: &CompareArgs) -> Result<Vec<Workload>> {
     let mut selected: Vec<Workload> = Vec::new();
     let overrides = args.overrides();
+    ensure!(args.in_flight != Some(0), "--in-flight must be above 0");
     if args.states_load() {
         ensure!(args.rate.is_some(), "state a load with --rate, or name one with --workload; see --help");
         ensure!(args.backlog.is_none(), "--backlog needs a --workload that has one, such as backlog-drain");

@@ -196,7 +196,7 @@ impl Stats {
         }
         let name = error_name(code);
         if !self.keep_going {
-            bail!("the broker returned {name} (use --keep-going to count errors instead)");
+            bail!("the broker returned {name}");
         }
         *self.errors.entry(name).or_default() += 1;
         Ok(false)
@@ -258,7 +258,8 @@ mod tests {
     fn errors_stop_or_count() {
         let window = Window { start: Duration::ZERO, end: MS };
         assert!(Stats::new(window, false).check(0).unwrap());
-        assert!(Stats::new(window, false).check(19).unwrap_err().to_string().contains("NOT_ENOUGH_REPLICAS"));
+        let error = Stats::new(window, false).check(19).unwrap_err();
+        assert_eq!(error.to_string(), "the broker returned NOT_ENOUGH_REPLICAS");
         let mut stats = Stats::new(window, true);
         assert!(!stats.check(19).unwrap());
         assert!(!stats.check(19).unwrap());

@@ -43,7 +43,8 @@ impl<'a> CreatedTopics<'a> {
             let mut connection = signals.interruptible(within(TIMEOUT, Connection::open(self.bootstrap))).await?;
             self.names = names.to_vec();
             // If a signal ended this call, the deletion could overtake the creation.
-            let response = signals.with_grace_period(within(TIMEOUT, connection.call(&request))).await;
+            let creating = Box::pin(cluster::send_create(&mut connection, &request));
+            let response = signals.with_grace_period(within(TIMEOUT, creating)).await;
             let results = response.context("creating topics")?.topics;
             self.names.retain(|name| !results.iter().any(|topic| topic.name == *name && is_refused(topic)));
             if !results.iter().all(cluster::lacks_brokers) || clock.now() >= brokers_timeout {

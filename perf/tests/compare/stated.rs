@@ -68,6 +68,14 @@ fn each_cluster_gets_its_own_login_and_only_the_stated_configs() {
 }
 
 #[test]
+fn the_bootstrap_broker_need_not_be_the_controller() {
+    let broker = cluster().add_broker().unwrap();
+    let output = command(&broker, "0.2").output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    assert_eq!(topics(&broker), ["perf-orders"]);
+}
+
+#[test]
 fn a_signal_under_load_deletes_the_topic() {
     for (signal, message) in [(Signal::INT, "interrupted"), (Signal::TERM, "terminated")] {
         let stub = cluster();
@@ -120,6 +128,7 @@ fn a_mistake_is_reported_before_any_load() {
         (system("goatq", &stub) + ",config=/no/such/file", "goatq: cannot read the client properties"),
         ("--system=name=goatq,bootstrap=127.0.0.1".to_owned(), "cannot use goatq at 127.0.0.1"),
         ("--html=/no/such/load.html".to_owned(), "/no/such is not a directory"),
+        ("--in-flight=0".to_owned(), "--in-flight must be above 0"),
         ("--backlog=1g".to_owned(), "--backlog needs a --workload"),
     ] {
         assert_fails(&command(&stub, "0.2").arg(argument).output().unwrap(), message);

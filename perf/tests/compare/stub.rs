@@ -61,13 +61,24 @@ pub(crate) struct State {
 #[derive(Debug, Clone)]
 pub(crate) struct Stub {
     pub(crate) port: u16,
+    /// The port of the controller, if that is another broker.
+    controller_port: Option<u16>,
     state: Arc<Mutex<State>>,
 }
 
 impl Stub {
     pub(crate) fn start() -> Result<Self> {
+        Self::listen(None, Arc::default())
+    }
+
+    /// Starts another broker of this cluster, which forwards nothing to the controller, as with ZooKeeper.
+    pub(crate) fn add_broker(&self) -> Result<Self> {
+        Self::listen(Some(self.port), Arc::clone(&self.state))
+    }
+
+    fn listen(controller_port: Option<u16>, state: Arc<Mutex<State>>) -> Result<Self> {
         let listener = TcpListener::bind("127.0.0.1:0")?;
-        let stub = Self { port: listener.local_addr()?.port(), state: Arc::default() };
+        let stub = Self { port: listener.local_addr()?.port(), controller_port, state };
         let serving = stub.clone();
         std::thread::spawn(move || {
             for stream in listener.incoming().flatten() {
@@ -118,6 +129,11 @@ impl Stub {
                 reply(header, &SaslAuthenticateResponse { session_lifetime_ms: 2_000, ..Default::default() })
             }
             ApiKey::Metadata => reply(header, &self.metadata(&MetadataRequest::from_bytes(body, version)?)),
+            ApiKey::CreateTopics if self.controller_port.is_some() => {
+                let refusal =
+                    CreatableTopicResult { error_code: ErrorCode::NotController.code(), ..Default::default() };
+                reply(header, &CreateTopicsResponse { topics: vec![refusal], ..Default::default() })
+            }
             ApiKey::CreateTopics => reply(header, &self.create(&CreateTopicsRequest::from_bytes(body, version)?)),
             ApiKey::DeleteTopics => reply(header, &self.delete(&DeleteTopicsRequest::from_bytes(body, version)?)),
             ApiKey::ListOffsets => reply(header, &self.offsets(&ListOffsetsRequest::from_bytes(body, version)?)),
@@ -146,10 +162,15 @@ impl Stub {
         let broker = MetadataResponseBroker {
             node_id: 1,
             host: "127.0.0.1".into(),
-            port: i32::from(self.port),
+            port: i32::from(self.controller_port.unwrap_or(self.port)),
             ..Default::default()
         };
-        MetadataResponse { brokers: vec![broker], topics: names.map(topic).collect(), ..Default::default() }
+        MetadataResponse {
+            brokers: vec![broker],
+            controller_id: 1,
+            topics: names.map(topic).collect(),
+            ..Default::default()
+        }
     }
 
     fn create(&self, request: &CreateTopicsRequest) -> CreateTopicsResponse {
@@ -172,11 +193,13 @@ impl Stub {
 
     fn delete(&self, request: &DeleteTopicsRequest) -> DeleteTopicsResponse {
         let mut state = self.state();
+        let error_code =
+            if self.controller_port.is_some() { ErrorCode::NotController.code() } else { state.delete_error };
         let delete = |name: &bytestring::ByteString| {
-            if state.delete_error == 0 {
+            if error_code == 0 {
                 state.topics.remove(&name[..]);
             }
-            DeletableTopicResult { name: Some(name.clone()), error_code: state.delete_error, ..Default::default() }
+            DeletableTopicResult { name: Some(name.clone()), error_code, ..Default::default() }
         };
         DeleteTopicsResponse { responses: request.topic_names.iter().map(delete).collect(), ..Default::default() }
     }
