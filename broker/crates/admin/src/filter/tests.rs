@@ -193,6 +193,7 @@ fn text_from_a_shown_record_finds_it() {
         ("YQD/", b"a\0\xff", true),
         ("caf\u{fffd}", b"caf\xe9", true),
         ("source=web,retry-count=4", b"", true),
+        ("source=", b"", true),
         ("source=4", b"", false),
     ] {
         assert_eq!(judge(text, "", &record("k", value)) == Verdict::Match, is_found, "{text}");

@@ -129,7 +129,7 @@ impl Text {
         if fields.any(|field| self.is_in_bytes(field)) {
             return true;
         }
-        if !self.lowercase.trim_matches('=').contains('=') {
+        if !self.lowercase.trim_start_matches('=').contains('=') {
             return false;
         }
         let pairs =
