@@ -16,7 +16,7 @@ fn intended(name: &str) -> Option<&'static str> {
     }
     let name = name.to_uppercase();
     let rest = name.strip_prefix(PREFIX)?;
-    if resembles_address(rest) {
+    if rest == "BOOTSTRAP" || resembles_address(rest) {
         return Some(SERVER_VARIABLE);
     }
     VARIABLES.into_iter().find(|known| resembles(rest, &known[PREFIX.len()..]))
@@ -51,7 +51,7 @@ mod tests {
 
     #[test]
     fn the_variables_of_nodes_and_of_kubernetes_are_no_misspellings() {
-        for name in ["GOATQ_BOOTSTRAP_SERVERS", "GOATQ_BROKERS", "goatq_bootstrap_server"] {
+        for name in ["GOATQ_BOOTSTRAP", "GOATQ_BOOTSTRAP_SERVERS", "GOATQ_BROKERS", "goatq_bootstrap_server"] {
             assert_eq!(intended(name), Some(SERVER_VARIABLE), "{name}");
         }
         assert_eq!(intended("GOATQ_PROFIL"), Some(PROFILE_VARIABLE));
