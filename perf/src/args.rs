@@ -388,11 +388,12 @@ fn parse_bytes(text: &str) -> Result<usize, String> {
 
 fn parse_amount(text: &str) -> Result<u64, String> {
     let lower = text.to_ascii_lowercase();
+    let lower = lower.strip_suffix("ib").or(lower.strip_suffix('b')).unwrap_or(&lower);
     let (digits, shift) = match lower.strip_suffix(['k', 'm', 'g']) {
         Some(digits) if lower.ends_with('k') => (digits, 10),
         Some(digits) if lower.ends_with('m') => (digits, 20),
         Some(digits) => (digits, 30),
-        None => (&lower[..], 0),
+        None => (lower, 0),
     };
     let number: u32 = digits.parse().map_err(|_| "expected a number of bytes, optionally followed by k, m or g")?;
     Ok(u64::from(number) << shift)
@@ -411,6 +412,7 @@ mod tests {
     fn parses_option_values() {
         assert_eq!(parse_bytes("100"), Ok(100));
         assert_eq!(parse_bytes("16K"), Ok(16_384));
+        assert_eq!(["1024B", "1KB", "1KiB"].map(parse_bytes), [Ok(1024), Ok(1024), Ok(1024)]);
         assert_eq!(parse_bytes("1m"), Ok(1 << 20));
         assert_eq!(parse_bytes("1g"), Ok(1 << 30));
         assert!(parse_bytes("2g").is_err());
