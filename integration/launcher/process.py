@@ -1,4 +1,4 @@
-"""Processes that cannot outlive the program that started them."""
+"""Short commands, and processes that cannot outlive the program that started them."""
 
 import os
 import signal
@@ -13,6 +13,18 @@ GUARD = "trap '' HUP; read -r _; kill -s KILL 0"
 def environment() -> dict[str, str]:
     """Returns this process's variables, without those from which goatQ would read settings."""
     return {name: value for name, value in os.environ.items() if not name.startswith(("GOATQ_", "KAFKA_"))}
+
+
+def output(*command: object, timeout: float = 300) -> str:
+    """Returns a command's standard output. A failure raises the end of its standard error."""
+    words = [str(word) for word in command]
+    try:
+        done = subprocess.run(words, capture_output=True, text=True, timeout=timeout, check=False)
+    except subprocess.TimeoutExpired:
+        raise TimeoutError(f"{Path(words[0]).name} did not finish within {timeout:.0f} s") from None
+    if done.returncode != 0:
+        raise RuntimeError(done.stderr.strip()[-300:] or f"exit status {done.returncode}")
+    return done.stdout.strip()
 
 
 class Process(subprocess.Popen[bytes]):

@@ -19,6 +19,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
+from launcher.process import output
 from launcher.waiting import until
 
 # Large enough for a journal of 2 GiB by default.
@@ -35,10 +36,6 @@ ASYNC_READ, BIG_WRITES, ASYNC_DIO, MAX_PAGES = 1, 1 << 5, 1 << 15, 1 << 22
 HEADER_BYTES, WRITE_HEADER_BYTES = 40, 80
 PR_SET_IO_FLUSHER = 57
 LIBC = ctypes.CDLL(None, use_errno=True)
-
-
-def output(*command: object) -> str:
-    return subprocess.check_output([str(word) for word in command], text=True, timeout=300).strip()
 
 
 class Device:
