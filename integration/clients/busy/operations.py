@@ -13,6 +13,7 @@ from clients.busy.loads import Load, Writer
 from clients.busy.testbed import Testbed
 from clients.scenarios.apps import App, ClientError
 from expect import report, until
+from launcher import check, goatq_binary
 
 
 class Partition(NamedTuple):
@@ -24,7 +25,7 @@ class Partition(NamedTuple):
 class Watch(Load):
     """Compares each broker's metadata with its own earlier metadata, because one broker may lag behind another."""
 
-    def __init__(self, app: App, brokers: list[int], old_brokers: set[int]) -> None:
+    def __init__(self, app: App, brokers: list[int]) -> None:
         super().__init__("metadata client")
         self.app = app
         self.views: dict[int, dict[str, Partition]] = {broker: {} for broker in brokers}
@@ -35,9 +36,6 @@ class Watch(Load):
         # Those exits so far, by the broker that has reported them and the partition.
         self.restart_exits: set[tuple[int, str]] = set()
         self.dropped: set[str] = set()
-        # Release 0.5 drops healthy followers under overload, as a leader and as a follower.
-        self.old_brokers = old_brokers
-        self.dropped_by_old: set[str] = set()
 
     def work(self) -> None:
         while not self.stopping.wait(0.5):
@@ -57,9 +55,8 @@ class Watch(Load):
             for node in (before.isr & now.replicas) - now.isr:
                 if node == self.restarting and (broker, name) not in self.restart_exits:
                     self.restart_exits.add((broker, name))
-                    continue
-                exits = self.dropped_by_old if {before.leader, node} & self.old_brokers else dropped
-                exits.add(f"{name} on {node}")
+                else:
+                    dropped.add(f"{name} on {node}")
         if dropped - self.dropped:
             report(f"left the ISR: {', '.join(sorted(dropped - self.dropped)):.200}")
         self.dropped |= dropped
@@ -132,6 +129,18 @@ class Operator:
             self.cluster.goatq("cluster", "move", "transactions:0", f"--broker={broker}", f"--log-dir={target}")
             until(f"the log is in {target}", (target / "transactions-0").exists)
 
+    def upgrade(self, brokers: list[int]) -> None:
+        """Upgrades the nodes in this order, rolls them back, upgrades them again and raises the format level."""
+        for phase, variable in [("upgrading", "GOATQ"), ("rolling back", "GOATQ_OLD"), ("upgrading again", "GOATQ")]:
+            report(phase)
+            for broker in brokers:
+                self.cluster.nodes[broker].binary = goatq_binary(variable)
+                self.service(broker)
+        levels = self.cluster.goatq("cluster", "upgrade")
+        check(levels["from"] < levels["to"], f"GOATQ adds no format level to that of GOATQ_OLD: {levels}")
+        until("all nodes have the new format level", lambda: self.testbed.format_levels() == {levels["to"]})
+        report(f"raised the format level from {levels['from']} to {levels['to']}")
+
     def service(self, broker: int) -> None:
         # Broker 2 gets no warning, so its shutdown has to hand over. On Kafka, that is the only way.
         is_drained = broker != 2 and not self.testbed.is_kafka
@@ -151,9 +160,8 @@ class Operator:
         with self.task("stop", broker):
             self.cluster.nodes[broker].stop()
         with self.task("start", broker):
-            self.testbed.start(broker)
+            self.cluster.nodes[broker].start()
             self.watch.wait_fresh()
-        self.watch.old_brokers.discard(broker)
         with self.task("rejoin", broker):
             # A follower gains only with capacity to spare.
             self.set_full_rate(False)

@@ -64,14 +64,12 @@ def create_topics(testbed: Testbed) -> None:
 def writers(testbed: Testbed, apps: dict[str, App]) -> list[Writer]:
     """The first four offer twice the capacity. Followers cannot hold back Sarama's `acks=1`, so its share must fit."""
     share = 2 * CAPACITY[testbed.limit] / 32
-    # Release 0.5 loses records with acks=0 under overload, so the changelog advises acks=1.
-    least_acks = "1" if testbed.is_upgrade else "0"
     return [
         AppWriter(Offer("java", 6 * share, BULK_BYTES, 40), apps["java"]),
         LibrdkafkaWriter(Offer("librdkafka", 19 * share, BULK_BYTES, 800, is_idempotent=False), testbed),
         AppWriter(Offer("sarama", share, BULK_BYTES, 40, acks="1", is_idempotent=False), apps["sarama"]),
         AppWriter(Offer("franz-go", 6 * share, BULK_BYTES, 200), apps["franz-go"]),
-        LibrdkafkaWriter(Offer("no-acks", 20_000, 10_000, 100, acks=least_acks, is_idempotent=False), testbed),
+        LibrdkafkaWriter(Offer("no-acks", 20_000, 10_000, 100, acks="0", is_idempotent=False), testbed),
         LibrdkafkaWriter(Offer("expiring", 50_000, 10_000, 100), testbed),
         LibrdkafkaWriter(Offer("compacted", 10_000, 2000, 100), testbed),
         LibrdkafkaWriter(Offer("jobs", 10_000, 1000, 200), testbed),
@@ -87,9 +85,9 @@ class Scenario:
         servers = testbed.cluster.bootstrap
         apps = {client: start(client, testbed.folder) for client in CLIENTS}
         self.testbed = testbed
-        brokers = list(testbed.cluster.nodes)
-        old_brokers = set(brokers) if testbed.is_upgrade else set()
-        self.watch = Watch(start("franz-go", testbed.folder / "watch"), brokers, old_brokers)
+        # The limits start with different brokers, so that a short run has both ways to stop one.
+        self.brokers = [1, 2, 3] if testbed.limit == "disks" else [2, 3, 1]
+        self.watch = Watch(start("franz-go", testbed.folder / "watch"), list(testbed.cluster.nodes))
         self.creator = Creator(testbed)
         self.writers = {writer.offer.topic: writer for writer in writers(testbed, apps)}
         self.operator = Operator(testbed, self.watch, list(self.writers.values()))
@@ -163,9 +161,6 @@ class Scenario:
         self.stop([self.creator])
         self.steady_ends = {topic: self.testbed.offsets(topic) for topic in self.writers}
         errors = self.produce_errors() - errors
-        if self.testbed.is_upgrade:
-            report(f"Produce errors of the old release, before any upgrade: {dict(errors)}")
-            errors.clear()
         errors.update(self.committer.failed)
         errors.update(each.error for writer in self.writers.values() for each in writer.failed)
         if errors:
@@ -173,15 +168,16 @@ class Scenario:
 
     def take_turns(self, task: Callable[[int], None], deadline: float, least: int) -> None:
         """Gives one broker after another to the task, until the deadline has passed and `least` had their turn."""
-        # The limits start with different brokers, so that a short run has both ways to stop one.
-        brokers = [1, 2, 3] if self.testbed.limit == "disks" else [2, 3, 1]
         with self.noting_failure():
-            for done, broker in enumerate(itertools.cycle(brokers), 1):
+            for done, broker in enumerate(itertools.cycle(self.brokers), 1):
                 task(broker)
                 if done >= least and time.monotonic() > deadline:
                     break
 
     def restart_nodes(self, deadline: float, least: int) -> None:
+        if self.testbed.is_upgrade:
+            with self.noting_failure():
+                self.operator.upgrade(self.brokers)
         self.take_turns(self.operator.service, deadline, least)
         with self.noting_failure():
             self.wait_cleaned()
@@ -261,8 +257,6 @@ class Scenario:
             f"Took {rate / MB:.1f} of {2 * CAPACITY[limit] / MB:.0f} MB/s, with the {limit} {self.utilization:.0%} busy"
         )
         print(f"Replicas that left the ISR of a running broker: {len(self.watch.dropped)}")
-        if self.testbed.is_upgrade:
-            print(f"The same with the old release as leader or follower: {len(self.watch.dropped_by_old)}")
         print("Longest:", ", ".join(f"{task} {seconds:.1f} s" for task, seconds in self.operator.longest_s.items()))
         header = ["client", "steady per s", "steady pause", "longest pause", *COLUMNS]
         for name, *cells in [header, *map(self.judge, self.loads)]:
@@ -292,7 +286,7 @@ def test_overload_only_slows_clients_down(
         scenario.warm_up()
         with testbed.limited():
             scenario.run_steadily(max(LEAST_STEADY_S, seconds / 2))
-            scenario.restart_nodes(scenario.started + seconds, 3 if seconds > 60 or testbed.is_upgrade else 1)
+            scenario.restart_nodes(scenario.started + seconds, 3 if seconds > 60 else 1)
         with scenario.noting_failure():
             scenario.verify()
         scenario.conclude()

@@ -13,7 +13,8 @@ from confluent_kafka.admin import AdminClient, OffsetSpec
 from clients.month.testbed import Confined, memory_cgroup
 from expect import until
 from launcher import REPLICATED, Cluster, KafkaNode, check, goatq_binary
-from launcher.volume import Volume, output
+from launcher.process import output
+from launcher.volume import Volume
 from tiering import topic as tiering
 from tiering.store import ENDPOINT, Store
 
@@ -39,8 +40,6 @@ GOATQ = {
     "remote.log.manager.task.interval.ms": 5000,
     **{key: value for key, value in tiering.SETTINGS.items() if key.startswith("remote.log.storage.")},
 }
-# The changelog advises a value of 1 against the overload faults of release 0.5, until the upgrade.
-IN_FLIGHT_LIMIT = "max.in.flight.requests.per.connection"
 
 
 class ConfinedKafka(Confined, KafkaNode):
@@ -74,18 +73,14 @@ class Testbed:
             node.settings["log.dirs"] = ",".join(map(str, self.log_dirs(broker)))
             if is_upgrade:
                 node.binary = goatq_binary("GOATQ_OLD")
-                node.settings[IN_FLIGHT_LIMIT] = 1
         running.enter_context(self.cluster)
         self.client = {"bootstrap.servers": self.cluster.bootstrap, "log_level": "0"}
         self.admin = AdminClient({**self.client})
 
-    def start(self, broker: int) -> None:
-        """Starts a stopped node, which upgrades it if it ran the old release."""
-        node = self.cluster.nodes[broker]
-        if self.is_upgrade:
-            node.binary = goatq_binary()
-            node.settings.pop(IN_FLIGHT_LIMIT, None)
-        node.start()
+    def format_levels(self) -> set[int]:
+        """Returns the levels that the nodes have applied."""
+        pages = [node.get("/metrics") for node in self.cluster.nodes.values()]
+        return {int(re.findall(r"(?m)^goatq_format_level (\d+)", page)[0]) for page in pages}
 
     def log_dirs(self, broker: int) -> list[Path]:
         return [self.cluster.nodes[broker].folder / "data" / name for name in ("log", "log-2")]
