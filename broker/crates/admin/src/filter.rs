@@ -17,6 +17,7 @@ mod syntax;
 #[cfg(test)]
 mod tests;
 mod text;
+mod views;
 
 use crate::consume::ConsumedRecord;
 use crate::data_type::{DataType, DataTypes, Typed};

@@ -5,9 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use goatq_schema::View;
 use serde_json::{Map, Value};
 
-use super::paths::{WithEnumNumbers, WithoutDefaults};
 use super::syntax::{Expression, blank_strings};
-use super::text::WithProtoNames;
+use super::views::ChangedView;
 use super::{Candidate, invalid};
 use crate::Result;
 use crate::schemas::codec::Part;
@@ -68,14 +67,14 @@ pub(super) fn hidden(candidate: &Candidate, expression: &Expression, document: &
     for (part, encoded) in candidate.encoded.iter().filter(|(_, encoded)| encoded.has_enum_numbers()) {
         let bytes = part.of(candidate.record).unwrap_or_default();
         if expression.reads_json(*part) && paths.may_need_enum_numbers(document) {
-            let numbered = content(candidate, *part, bytes, &WithEnumNumbers(paths), false)?;
+            let numbered = content(candidate, *part, bytes, &ChangedView::EnumNumbers(paths), false)?;
             add_enum_numbers(&document[part.to_string()], &numbered, &mut hidden.enum_numbers);
         }
         // Beside a string such as '1', a part is its whole text, which may be an enum's name.
         if paths.compares_number
             && let Some(printed) = document.get(text_field(*part))
             && printed.as_str().is_some_and(starts_like_name)
-            && let Ok(number) = encoded.json(Some(&WithEnumNumbers(paths)))?.parse::<i64>()
+            && let Ok(number) = encoded.json(Some(&ChangedView::EnumNumbers(paths)))?.parse::<i64>()
         {
             hidden.enum_numbers.insert(address(printed), number.into());
         }
@@ -83,13 +82,13 @@ pub(super) fn hidden(candidate: &Candidate, expression: &Expression, document: &
             continue;
         }
         if expression.reads_json(*part) && paths.tests_presence {
-            let set = content(candidate, *part, bytes, &WithoutDefaults(paths), false)?;
+            let set = content(candidate, *part, bytes, &ChangedView::NoDefaults(paths), false)?;
             add_surplus(&document[part.to_string()], Some(&set), &mut hidden.defaults);
         }
         let Some(printed) = document.get(text_field(*part)) else { continue };
         for (index, pattern) in expression.patterns.iter().enumerate() {
             let texts = hidden.texts.entry((address(printed), index)).or_default();
-            for text in [encoded.json(Some(pattern))?, encoded.json(Some(&WithProtoNames(pattern)))?] {
+            for text in [encoded.json(Some(pattern))?, encoded.json(Some(&ChangedView::ProtoNames(pattern)))?] {
                 check_length(&text)?;
                 if text.starts_with('{') && printed.as_str() != Some(text.as_str()) && !texts.contains(&text) {
                     texts.push(text);

@@ -7,6 +7,7 @@ use regex::bytes::Regex;
 
 use super::Candidate;
 use super::pasted::{SpelledBytes, json_pattern, text_pattern};
+use super::views::ChangedView;
 use crate::consume::ConsumedRecord;
 use crate::schemas::codec::{Encoded, Part};
 use crate::shown::{for_terminal, readable_json, starts_like_json, unescape};
@@ -37,27 +38,6 @@ impl View for Text {
     /// A search for `error` must not find every record that lacks the field `error`.
     fn reads_default(&self, field: &str, json: &str) -> bool {
         self.in_json.is_match(json.as_bytes()) || !self.in_json.is_match(field_start(field, json).as_bytes())
-    }
-}
-
-/// Shows every Protobuf field under its `.proto` name.
-pub(super) struct WithProtoNames<'a>(pub(super) &'a dyn View);
-
-impl View for WithProtoNames<'_> {
-    fn uses_name(&self, name: &str) -> bool {
-        self.0.uses_name(name)
-    }
-
-    fn lists_members(&self, field: &str) -> bool {
-        self.0.lists_members(field)
-    }
-
-    fn reads_default(&self, field: &str, json: &str) -> bool {
-        self.0.reads_default(field, json)
-    }
-
-    fn reads_proto_names(&self) -> bool {
-        true
     }
 }
 
@@ -120,7 +100,7 @@ impl Text {
         }
         Ok(self.is_in_field(encoded.json(Some(self))?.as_bytes())
             || (self.lowercase.contains('_')
-                && self.is_in_field(encoded.json(Some(&WithProtoNames(self)))?.as_bytes())))
+                && self.is_in_field(encoded.json(Some(&ChangedView::ProtoNames(self)))?.as_bytes())))
     }
 
     /// Also reads the headers as `consume` prints them: `name=value,name=value`.
