@@ -175,7 +175,8 @@ impl Admin {
         version: i16,
         read: impl Fn(R::Response) -> Result<T>,
     ) -> Result<T> {
-        self.retrying(|| async { self.send(target, request, version).await.and_then(&read) }).await
+        let result = self.retrying(|| async { self.send(target, request, version).await.and_then(&read) }).await;
+        result.map_err(|error| error.in_api(R::KEY))
     }
 
     /// Sends each broker its read-only request, concurrently and once.

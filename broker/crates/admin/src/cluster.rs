@@ -275,7 +275,7 @@ impl Admin {
         let mut dirs = Vec::new();
         for (broker, response) in self.query_each(requests, 5).await {
             let Ok(response) = response else { continue };
-            check(response.error_code, None)?;
+            check(response.error_code, None).map_err(|error| error.needing("Describe"))?;
             dirs.extend(response.results.iter().map(|dir| LogDir::new(broker, dir)));
         }
         Ok(dirs)

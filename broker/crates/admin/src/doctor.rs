@@ -283,7 +283,7 @@ impl Admin {
         );
         let findings = dirs.into_iter().zip(configs).flat_map(|((id, dirs), (_, configs))| {
             let findings = dirs.and_then(|dirs| {
-                check(dirs.error_code, None)?;
+                check(dirs.error_code, None).map_err(|error| error.needing("Describe"))?;
                 Ok(nodes::disks(id, &dirs.results, &configs?))
             });
             or_skipped(

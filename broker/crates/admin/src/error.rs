@@ -2,10 +2,12 @@
 
 use std::fmt::{self, Display};
 
-use goatq_protocol::ErrorCode;
+use goatq_protocol::{ApiKey, ErrorCode};
 use serde::{Serialize, Serializer};
 
 pub type Result<T, E = AdminError> = std::result::Result<T, E>;
+
+const CLUSTER_DENIAL: &str = "permission denied; this user needs an ACL on the cluster";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -48,6 +50,38 @@ impl AdminError {
         Self { message: format!("{resource}: {}", self.message), ..self }
     }
 
+    /// Adds the operation to a denial on the cluster, unless the broker has named one.
+    pub(crate) fn needing(mut self, operation: &str) -> Self {
+        if self.message.ends_with(CLUSTER_DENIAL) {
+            self.message = format!("{} that allows {operation}", self.message);
+        }
+        self
+    }
+
+    /// Like [`Self::needing`], with the operation that Kafka requires for an API.
+    pub(crate) fn in_api(self, api: ApiKey) -> Self {
+        match api {
+            ApiKey::DescribeAcls
+            | ApiKey::DescribeLogDirs
+            | ApiKey::DescribeQuorum
+            | ApiKey::DescribeUserScramCredentials
+            | ApiKey::ListPartitionReassignments => self.needing("Describe"),
+            ApiKey::AddRaftVoter
+            | ApiKey::AlterPartitionReassignments
+            | ApiKey::AlterReplicaLogDirs
+            | ApiKey::AlterUserScramCredentials
+            | ApiKey::CreateAcls
+            | ApiKey::DeleteAcls
+            | ApiKey::ElectLeaders
+            | ApiKey::RemoveRaftVoter
+            | ApiKey::UnregisterBroker
+            | ApiKey::UpdateFeatures => self.needing("Alter"),
+            ApiKey::DescribeClientQuotas | ApiKey::DescribeConfigs => self.needing("DescribeConfigs"),
+            ApiKey::AlterClientQuotas | ApiKey::IncrementalAlterConfigs => self.needing("AlterConfigs"),
+            _ => self,
+        }
+    }
+
     /// Whether the same request may succeed later.
     pub fn is_transient(&self) -> bool {
         match self.kind {
@@ -74,7 +108,7 @@ impl From<ErrorCode> for AdminError {
         let (kind, message) = match code {
             Code::TopicAuthorizationFailed => (Denied, "permission denied; this user needs an ACL on the topic"),
             Code::GroupAuthorizationFailed => (Denied, "permission denied; this user needs an ACL on the group"),
-            Code::ClusterAuthorizationFailed => (Denied, "permission denied; this user needs an ACL on the cluster"),
+            Code::ClusterAuthorizationFailed => (Denied, CLUSTER_DENIAL),
             Code::TransactionalIdAuthorizationFailed => (Denied, "permission denied on the transactional id"),
             Code::UnknownTopicOrPartition
             | Code::GroupIdNotFound

@@ -74,7 +74,7 @@ impl Admin {
     pub async fn activity<T: DeserializeOwned>(&self, id: i32) -> Result<T> {
         let response =
             self.query(id, &DescribeActivityRequest {}, describe_activity::VERSION, ACTIVITY_TIMEOUT).await?;
-        check(response.error_code, None)?;
+        check(response.error_code, None).map_err(|error| error.needing("Describe"))?;
         let malformed =
             |error| AdminError::new(ErrorKind::Failed, format!("broker {id} sent an invalid report: {error}"));
         serde_json::from_slice(&response.activity).map_err(malformed)
@@ -96,7 +96,7 @@ impl Admin {
         }
         let response = self.query(id, &DescribeActivityRequest {}, describe_activity::VERSION, PROBE_TIMEOUT).await;
         let health = response.and_then(|response| {
-            check(response.error_code, None)?;
+            check(response.error_code, None).map_err(|error| error.needing("Describe"))?;
             decode(id, &response.activity)
         });
         match health {

@@ -103,7 +103,7 @@ fn passwords_are_set_replaced_and_deleted() {
     root.shows("user list", "app SCRAM-SHA-256,SCRAM-SHA-512");
     let old = secured.login("app", "first one");
     old.ok("topic list -X sasl.mechanism=SCRAM-SHA-256");
-    old.fails("user list", 4, "ACL on the cluster");
+    old.fails("user list", 4, "ACL on the cluster that allows Describe ");
     let mut update = root.command("user update app -m scram-sha-512 --password-env SECRET");
     assert!(update.env("SECRET", "second").output().unwrap().status.success());
     old.fails("topic list", 4, "uthentication failed");

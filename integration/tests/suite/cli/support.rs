@@ -15,7 +15,7 @@ fn a_running_config_shows_its_sources_and_no_secret() {
     assert_eq!(column(&root.json("config show num.partitions --broker 1"), "source"), json!(["default"]));
     root.fails("config show retention", 5, "goatq config list");
     root.fails("config show --broker 9", 5, "broker 9");
-    secured.add_user("app").fails("config show", 4, "ACL on the cluster");
+    secured.add_user("app").fails("config show", 4, "ACL on the cluster that allows DescribeConfigs");
 }
 
 #[test]
