@@ -95,7 +95,7 @@ async fn respond(cx: &RequestContext, body: Bytes, records: &mut Bytes) -> Resul
 }
 
 async fn begin(cx: &RequestContext, restore: &BeginRestore) -> Result<Begun, MirrorError> {
-    let mut begun = cx.node.mirrors.begin_restore_boxed(restore, cx).await?;
+    let mut begun = cx.node.mirrors.begin_restore(restore, cx).await?;
     if !restore.validate_only {
         cx.log_change("began restore", &restore.name, format_args!("topics={}", restore.topics.len()));
     }

@@ -39,7 +39,7 @@ async fn respond(cx: &RequestContext, body: Bytes) -> Result<MirrorResponse, Mir
     let mirrors = &cx.node.mirrors;
     Ok(match call {
         MirrorCall::Create(command) => {
-            let mut survey = mirrors.create_boxed(command.clone(), cx.connection.actor().principal, cx).await?;
+            let mut survey = mirrors.create(command.clone(), cx.connection.actor().principal, cx).await?;
             add_differences(&mut survey, &super::describe_configs::own_values(cx));
             if !command.validate_only {
                 cx.log_change("created mirror", &command.mirror.name, format_args!("source={}", command.mirror.source));

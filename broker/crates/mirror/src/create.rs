@@ -3,6 +3,7 @@
 use std::fmt::Display;
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use goatq_config::internal_topic::InternalTopic;
 use goatq_config::layers::Source;
 use goatq_config::{LiveConfig, schemas};
@@ -108,45 +109,51 @@ fn may_have(kind: StateKind, configs: &[DescribeConfigsResourceResult], has_queu
 
 impl Mirrors {
     /// Surveys the source and, unless the command only validates, creates the mirror.
-    pub async fn create(
-        &self,
+    pub fn create<'a>(
+        &'a self,
         mut command: CreateMirror,
-        caller: &str,
-        requester: &dyn Requester,
-    ) -> Result<Survey, MirrorError> {
-        validate(&mut command.mirror, &self.config)?;
-        if !self.applied.image().features.allows(Gate::Mirrors) {
-            // The active controller may be too old to know the command.
-            return Err(MirrorChangeError::FormatLevel.into());
-        }
-        if !standby::selected(&command.mirror).is_empty() && !self.applied.image().features.allows(Gate::Annotations) {
-            return Err(MirrorChangeError::NeedsAnnotations.into());
-        }
-        let old = self.find(&command.mirror.name).unwrap_or_default();
-        command.mirror.id = old.id;
-        command.mirror.properties.extend(old.properties.iter().filter(|it| reverse::is_own_property(it)).cloned());
-        let link = Link::new(self, Arc::new(command.mirror.clone()))?;
-        let source = link.refresh().await?;
-        command.mirror.source_cluster_id = source.cluster_id.clone();
-        let mut plan = Box::pin(self.plan_topics(&link, &source, None)).await?;
-        let pins: Vec<Pin> = std::mem::take(&mut plan.pins).into_values().collect();
-        let mut survey = Box::pin(self.survey(&link, &source, plan)).await?;
-        let handover = Box::pin(self.plan_rebuild(&link, &source, caller, &mut survey.warnings)).await?;
-        if accepts_pins(&command.mirror) {
-            survey.warnings.extend(pins.iter().filter_map(Pin::risk));
-        } else {
-            Box::pin(self.settle_defaults(&command, &pins, requester, &mut survey)).await?;
-        }
-        let is_dry_run = command.validate_only;
-        self.store(command).await?;
-        if !is_dry_run && !handover.is_empty() {
-            let taken = async { self.hand_over(self.find(&link.mirror.name)?.id, handover).await };
-            Box::pin(taken).await.map_err(|error| {
-                let remedy = "Delete it with --delete-topics, and create it again.";
-                MirrorError::invalid(format!("The mirror could not take over the earlier copies: {error}. {remedy}"))
-            })?;
-        }
-        Ok(survey)
+        caller: &'a str,
+        requester: &'a dyn Requester,
+    ) -> BoxFuture<'a, Result<Survey, MirrorError>> {
+        Box::pin(async move {
+            validate(&mut command.mirror, &self.config)?;
+            if !self.applied.image().features.allows(Gate::Mirrors) {
+                // The active controller may be too old to know the command.
+                return Err(MirrorChangeError::FormatLevel.into());
+            }
+            if !standby::selected(&command.mirror).is_empty()
+                && !self.applied.image().features.allows(Gate::Annotations)
+            {
+                return Err(MirrorChangeError::NeedsAnnotations.into());
+            }
+            let old = self.find(&command.mirror.name).unwrap_or_default();
+            command.mirror.id = old.id;
+            command.mirror.properties.extend(old.properties.iter().filter(|it| reverse::is_own_property(it)).cloned());
+            let link = Link::new(self, Arc::new(command.mirror.clone()))?;
+            let source = link.refresh().await?;
+            command.mirror.source_cluster_id = source.cluster_id.clone();
+            let mut plan = Box::pin(self.plan_topics(&link, &source, None)).await?;
+            let pins: Vec<Pin> = std::mem::take(&mut plan.pins).into_values().collect();
+            let mut survey = Box::pin(self.survey(&link, &source, plan)).await?;
+            let handover = Box::pin(self.plan_rebuild(&link, &source, caller, &mut survey.warnings)).await?;
+            if accepts_pins(&command.mirror) {
+                survey.warnings.extend(pins.iter().filter_map(Pin::risk));
+            } else {
+                Box::pin(self.settle_defaults(&command, &pins, requester, &mut survey)).await?;
+            }
+            let is_dry_run = command.validate_only;
+            self.store(command).await?;
+            if !is_dry_run && !handover.is_empty() {
+                let taken = async { self.hand_over(self.find(&link.mirror.name)?.id, handover).await };
+                Box::pin(taken).await.map_err(|error| {
+                    let remedy = "Delete it with --delete-topics, and create it again.";
+                    MirrorError::invalid(format!(
+                        "The mirror could not take over the earlier copies: {error}. {remedy}"
+                    ))
+                })?;
+            }
+            Ok(survey)
+        })
     }
 
     /// Adopts the defaults that this cluster can. Records that still depend on a pin fail a new mirror's dry run.

@@ -31,7 +31,6 @@ mod access;
 mod access_keys;
 mod acls;
 mod boundary;
-mod boxed;
 mod create;
 mod cursor;
 mod defaults;

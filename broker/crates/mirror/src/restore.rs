@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use goatq_cluster::auto_create::default_replication_factor;
 use goatq_cluster::replica::in_sync::low_watermark;
 use goatq_config::describe;
@@ -116,58 +117,65 @@ impl Mirrors {
     }
 
     /// Creates the restore and the topics that it does not have yet, after validating all of them.
-    pub async fn begin_restore(&self, restore: &BeginRestore, requester: &dyn Requester) -> Result<Begun, MirrorError> {
-        if !self.applied.image().features.allows(Gate::Mirrors) {
-            return Err(MirrorChangeError::FormatLevel.into());
-        }
-        topic_name::check(&restore.name).map_err(MirrorError::invalid)?;
-        check_size(restore)?;
-        let (mut missing, mut warnings) = self.plan_restore(restore)?;
-        for chunk in creation_chunks(&missing) {
-            let topics = chunk.iter().map(|(topic, _)| topic.clone()).collect();
-            for (name, result) in self.controller.submit(CreateTopics { topics, validate_only: true }).await?.topics {
-                result.map_err(|error| MirrorError::invalid(format!("topic {name}: {error}")))?;
+    pub fn begin_restore<'a>(
+        &'a self,
+        restore: &'a BeginRestore,
+        requester: &'a dyn Requester,
+    ) -> BoxFuture<'a, Result<Begun, MirrorError>> {
+        Box::pin(async move {
+            if !self.applied.image().features.allows(Gate::Mirrors) {
+                return Err(MirrorChangeError::FormatLevel.into());
             }
-        }
-        let earlier_id = self.find(&restore.name).map_or(Uuid::ZERO, |mirror| mirror.id);
-        let may_adopt = restore.cluster_configs.is_some() && requester.may_alter_cluster_configs();
-        let defaults = self.plan_defaults(&self.restored_pins(restore), earlier_id, may_adopt);
-        warnings.extend(defaults.risks.into_iter().chain(defaults.unbounded_growth));
-        for (key, value) in &defaults.adopted {
-            warnings.push(format!(
-                "the backup's default {key}={value} becomes a cluster-wide config, which overrides the nodes' files"
-            ));
-        }
-        if restore.validate_only {
-            return Ok(Begun { warnings, ..Begun::default() });
-        }
-        if !defaults.adopted.is_empty() {
-            self.adopt_defaults(&defaults.adopted, requester).await?;
-            missing = self.plan_restore(restore)?.0;
-        }
-        if !self.find(&restore.name).is_ok_and(|mirror| is_restore(&mirror)) {
-            let mirror = MirrorRecord {
-                name: restore.name.as_str().into(),
-                source: format!("{:.200}", restore.source).into(),
-                source_cluster_id: NO_CLUSTER.into(),
-                ..MirrorRecord::default()
-            };
-            self.controller.submit(CreateMirror { mirror, replace: true, validate_only: false }).await??;
-            self.wait_applied(self.controller.image().applied_index).await?;
-        }
-        let mirror = self.find(&restore.name)?;
-        for chunk in creation_chunks(&missing) {
-            if let Some(failure) = self.change(mirror.id, MirrorChange::AddTopics(chunk.to_vec())).await?.pop() {
-                return Err(MirrorError::invalid(failure));
+            topic_name::check(&restore.name).map_err(MirrorError::invalid)?;
+            check_size(restore)?;
+            let (mut missing, mut warnings) = self.plan_restore(restore)?;
+            for chunk in creation_chunks(&missing) {
+                let topics = chunk.iter().map(|(topic, _)| topic.clone()).collect();
+                for (name, result) in self.controller.submit(CreateTopics { topics, validate_only: true }).await?.topics
+                {
+                    result.map_err(|error| MirrorError::invalid(format!("topic {name}: {error}")))?;
+                }
             }
-        }
-        if !mirror.promoted {
-            self.update_retention(mirror.id, &restore.topics).await?;
-        }
-        let image = self.applied.image();
-        let topic_ids: Option<_> = restore.topics.iter().map(|topic| image.topics.id_of(&topic.name)).collect();
-        let topic_ids = topic_ids.ok_or_else(|| MirrorError::unavailable("the topics are not created yet"))?;
-        Ok(Begun { topic_ids, is_promoted: mirror.promoted, warnings })
+            let earlier_id = self.find(&restore.name).map_or(Uuid::ZERO, |mirror| mirror.id);
+            let may_adopt = restore.cluster_configs.is_some() && requester.may_alter_cluster_configs();
+            let defaults = self.plan_defaults(&self.restored_pins(restore), earlier_id, may_adopt);
+            warnings.extend(defaults.risks.into_iter().chain(defaults.unbounded_growth));
+            for (key, value) in &defaults.adopted {
+                warnings.push(format!(
+                    "the backup's default {key}={value} becomes a cluster-wide config, which overrides the nodes' files"
+                ));
+            }
+            if restore.validate_only {
+                return Ok(Begun { warnings, ..Begun::default() });
+            }
+            if !defaults.adopted.is_empty() {
+                self.adopt_defaults(&defaults.adopted, requester).await?;
+                missing = self.plan_restore(restore)?.0;
+            }
+            if !self.find(&restore.name).is_ok_and(|mirror| is_restore(&mirror)) {
+                let mirror = MirrorRecord {
+                    name: restore.name.as_str().into(),
+                    source: format!("{:.200}", restore.source).into(),
+                    source_cluster_id: NO_CLUSTER.into(),
+                    ..MirrorRecord::default()
+                };
+                self.controller.submit(CreateMirror { mirror, replace: true, validate_only: false }).await??;
+                self.wait_applied(self.controller.image().applied_index).await?;
+            }
+            let mirror = self.find(&restore.name)?;
+            for chunk in creation_chunks(&missing) {
+                if let Some(failure) = self.change(mirror.id, MirrorChange::AddTopics(chunk.to_vec())).await?.pop() {
+                    return Err(MirrorError::invalid(failure));
+                }
+            }
+            if !mirror.promoted {
+                self.update_retention(mirror.id, &restore.topics).await?;
+            }
+            let image = self.applied.image();
+            let topic_ids: Option<_> = restore.topics.iter().map(|topic| image.topics.id_of(&topic.name)).collect();
+            let topic_ids = topic_ids.ok_or_else(|| MirrorError::unavailable("the topics are not created yet"))?;
+            Ok(Begun { topic_ids, is_promoted: mirror.promoted, warnings })
+        })
     }
 
     /// Returns the backup's defaults that differ from this cluster's.

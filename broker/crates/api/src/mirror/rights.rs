@@ -30,7 +30,7 @@ pub(super) async fn check(cx: &RequestContext, call: &MirrorCall) -> Result<(), 
         MirrorCall::Create(command) => {
             check_settings(cx, &standby::kinds(&command.mirror))?;
             let trial = CreateMirror { validate_only: true, ..command.clone() };
-            let survey = cx.node.mirrors.create_boxed(trial, cx.connection.actor().principal, cx).await?;
+            let survey = cx.node.mirrors.create(trial, cx.connection.actor().principal, cx).await?;
             for topic in survey.topics.keys() {
                 [Create, Write].into_iter().try_for_each(|right| cx.require_on_topic(right, topic, "A mirror"))?;
             }
