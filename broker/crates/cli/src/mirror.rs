@@ -179,7 +179,7 @@ async fn delete(client: &ClientArgs, admin: &Admin, arguments: &DeleteArgs) -> a
         serde_json::json!({ "deleted": name, "dry_run": dry_run, "topics": topics, "changes": changes, "kept": kept });
     client.print(&json, || {
         let topics: Vec<_> = topics.iter().filter(|_| dry_run).map(ToString::to_string).collect();
-        let sections = [section("Topics", &topics), section("Access changes", changes), section("Kept", kept)];
+        let sections = [section("Topics", &topics), access_section(changes, dry_run), section("Kept", kept)];
         format!("{} mirror {name}.\n{}", if dry_run { "Would delete" } else { "Deleted" }, sections.concat())
     })?;
     Ok(ExitCode::SUCCESS)
@@ -195,11 +195,18 @@ fn read_source_config(path: &Path, resolves_secrets: bool) -> anyhow::Result<Pro
     Ok(settings)
 }
 
+/// How the keys end that count replicas.
+const REPLICA_KEYS: [&str; 3] = [".replication.factor", ".min.isr", "min.insync.replicas"];
+
 fn difference_lines(Difference { name, source, here, risk, remedy }: &Difference) -> Vec<String> {
     let [source, here] = [source, here].map(|value| if value.is_empty() { "not set" } else { value });
+    // Nobody needs to be told how to get fewer replicas.
+    let is_safer_here = risk.is_none() && REPLICA_KEYS.iter().any(|suffix| name.ends_with(*suffix));
     let risk = risk.as_ref().map_or(String::new(), |risk| format!(". RISK: {risk}"));
     let mut lines = vec![format!("{name}: {source} on the source, {here} here{risk}")];
-    lines.extend(remedy.iter().map(|remedy| format!("  To match: {remedy}")));
+    if !is_safer_here {
+        lines.extend(remedy.iter().map(|remedy| format!("  To match: {remedy}")));
+    }
     lines
 }
 
@@ -215,6 +222,22 @@ fn section(heading: &str, lines: &[String]) -> String {
         let _ = writeln!(text, "  {}", escape(line));
     }
     text
+}
+
+/// Formats changes of access. The broker words them as its audit log does, even if they are only planned.
+fn access_section(changes: &[String], is_planned: bool) -> String {
+    let lines: Vec<String> = changes.iter().map(|it| if is_planned { as_planned(it) } else { it.clone() }).collect();
+    section("Access changes", &lines)
+}
+
+fn as_planned(change: &str) -> String {
+    match change.split_once(' ') {
+        Some(("created", what)) => format!("would create {what}"),
+        Some(("altered", what)) => format!("would alter {what}"),
+        Some(("deleted", what)) => format!("would delete {what}"),
+        Some(("revoked", what)) => format!("would revoke {what}"),
+        _ => change.to_owned(),
+    }
 }
 
 /// Makes a call with the references in the source's config, or else with the secrets that this command can resolve.
@@ -294,7 +317,7 @@ async fn create(client: &ClientArgs, admin: &Admin, arguments: &CreateArgs) -> a
             section("Settle these first, or accept them with --pin-defaults", &survey.blockers),
             section("Risks", &risks),
             section("Topics", &topics),
-            section("Access changes", if arguments.dry_run { &survey.access_changes } else { &[] }),
+            if arguments.dry_run { access_section(&survey.access_changes, true) } else { String::new() },
             section("Not copied", &survey.not_copied),
             section("Defaults of the source that become cluster-wide configs and override the nodes' files", &adopted),
             section("Other settings that differ", &differences),
@@ -379,6 +402,25 @@ async fn promote(client: &ClientArgs, admin: &Admin, arguments: &PromoteArgs) ->
 
 #[cfg(test)]
 mod tests {
+    #[test]
+    fn no_remedy_lowers_a_number_of_replicas() {
+        for (name, source, risk, has_remedy) in [
+            ("min.insync.replicas", "1", None, false),
+            ("min.insync.replicas", "3", Some("fewer replicas"), true),
+            ("offsets.topic.replication.factor", "1", None, false),
+            ("num.partitions", "1", None, true),
+        ] {
+            let difference = super::Difference {
+                name: name.to_owned(),
+                source: source.to_owned(),
+                here: "2".to_owned(),
+                risk: risk.map(str::to_owned),
+                remedy: Some("set it".to_owned()),
+            };
+            assert_eq!(super::difference_lines(&difference).concat().contains("set it"), has_remedy, "{name}");
+        }
+    }
+
     #[test]
     fn commas_separate_patterns_outside_brackets() {
         assert_eq!(super::any_of(&["a, b.*".to_owned(), "c{1,2}[,x]".to_owned()]), "a|b.*|c{1,2}[,x]");

@@ -80,7 +80,8 @@ impl Pin {
             "{key} defaults to {source} on the source and {here} here, so only a topic config protects these topics"
         );
         let alternative = if deletes_records(self.broker_key(), source, here) {
-            "and keep this cluster's default, because the source's would delete records of other topics".to_owned()
+            "and keep this cluster's default, because the source's would delete records of any topic created here"
+                .to_owned()
         } else {
             format!("or change the default of all topics with `{}`", set_command(self.broker_key(), source))
         };

@@ -165,7 +165,7 @@ fn remedy(key: &Key, source: &str, here: &str) -> String {
         let topic_key = table::topic_keys().find(|it| table::topic_synonyms(it.name) == units(name));
         return format!(
             "the copies get {}={source} as a topic config; declare it for them and for new topics. Keep this \
-             cluster's default, because the source's would delete records of other topics",
+             cluster's default, because the source's would delete records of any topic created here",
             topic_key.map_or(name, |it| it.name)
         );
     }

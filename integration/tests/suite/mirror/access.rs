@@ -61,7 +61,7 @@ fn promoted_topics_keep_their_access_while_the_others_follow() {
     succeeds(&source, "group reset-offsets app --to start --topic app.orders");
     succeeds(&source, "group reset-offsets ops --to start --topic other");
     let planned = succeeds(&node, &format!("{} --dry-run", create(&source)));
-    assert_eq!((planned.matches("created ACL").count(), acls(&node)), (8, String::new()), "{planned}");
+    assert_eq!((planned.matches("would create ACL").count(), acls(&node)), (8, String::new()), "{planned}");
     succeeds(&node, &create(&source));
     wait_for(&node, "app.orders", "mirroring", 0);
     succeeds(&node, "mirror promote m --topics app.orders");
@@ -76,7 +76,7 @@ fn promoted_topics_keep_their_access_while_the_others_follow() {
     assert!(warnings.contains("User:eve") && warnings.contains("User:app"), "{warnings}");
 
     let planned = succeeds(&node, "mirror delete m --delete-topics --dry-run");
-    assert_eq!(planned.matches("deleted ACL").count(), 3, "{planned}");
+    assert_eq!(planned.matches("would delete ACL").count(), 3, "{planned}");
     succeeds(&node, "topic describe other");
     succeeds(&node, "mirror delete m --delete-topics");
     assert_eq!(acls(&node), format!("{kept} team:app.orders"));
@@ -129,12 +129,16 @@ fn a_standby_copies_users_quotas_and_group_configs_on_request() {
     set_password(&node, "taken", "ours");
     succeeds(&source, "quota set --user app producer_byte_rate=12345");
     succeeds(&source, "cluster config set --group g share.auto.offset.reset=earliest");
-    assert!(!succeeds(&node, &format!("{} --dry-run", create(&source))).contains("created user"));
+    assert!(!succeeds(&node, &format!("{} --dry-run", create(&source))).contains("would create user"));
     let create = format!("{} --copy users,quotas,group-configs", create(&source));
     let planned = succeeds(&node, &format!("{create} --dry-run"));
-    for line in
-        ["created user app", "created group g", "producer_byte_rate=12345", "user root does not", "user taken does not"]
-    {
+    for line in [
+        "would create user app",
+        "would create group g",
+        "producer_byte_rate=12345",
+        "user root does not",
+        "user taken does not",
+    ] {
         assert!(planned.contains(line), "{line}: {planned}");
     }
     succeeds(&node, &create);

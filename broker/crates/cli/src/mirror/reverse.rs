@@ -11,7 +11,7 @@ use goatq_rpc::mirror::{Diverged, MirrorCall, Reversal};
 use goatq_runtime::backoff::ExponentialBackoff;
 use tokio::time::{Instant, sleep};
 
-use super::{RETRY_INTERVAL, call_with_config, section, source_properties};
+use super::{RETRY_INTERVAL, access_section, call_with_config, section, source_properties};
 use crate::connect::ClientArgs;
 use crate::progress::Progress;
 use goatq_admin::{Admin, AdminError, ErrorKind};
@@ -51,14 +51,12 @@ pub(super) async fn run(client: &ClientArgs, admin: &Admin, arguments: &ReverseA
         match request(admin, arguments, false).await {
             Ok(done) => merge(&mut reversal, done),
             Err(error) => {
-                client.note(text(&reversal, &arguments.name, "was to keep"));
+                client.note(text(&reversal, arguments, "was to keep"));
                 return Err(error.context("the reversal is not finished; correct this and run the command again"));
             }
         }
     }
-    client.print(&reversal, || {
-        text(&reversal, &arguments.name, if arguments.dry_run { "would keep" } else { "keeps" })
-    })?;
+    client.print(&reversal, || text(&reversal, arguments, if arguments.dry_run { "would keep" } else { "keeps" }))?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -103,7 +101,8 @@ async fn request(admin: &Admin, arguments: &ReverseArgs, validate_only: bool) ->
     }
 }
 
-fn text(reversal: &Reversal, name: &str, keeps: &str) -> String {
+fn text(reversal: &Reversal, arguments: &ReverseArgs, keeps: &str) -> String {
+    let name = &arguments.name;
     let diverged = reversal.diverged.iter().map(|Diverged { topic, partition, first_offset, last_offset }| {
         let place = match reversal.set_aside.contains_key(topic) {
             true => "the topic that is set aside".to_owned(),
@@ -115,7 +114,7 @@ fn text(reversal: &Reversal, name: &str, keeps: &str) -> String {
     let sections = [
         section("Records that the source lacks", &diverged.collect::<Vec<_>>()),
         section("Set aside (`goatq topic undelete NAME --as OTHER` brings one back)", &set_aside),
-        section("Access changes", &reversal.access_changes),
+        access_section(&reversal.access_changes, arguments.dry_run),
         section("Not copied", &reversal.not_copied),
         section("Warnings", &reversal.warnings),
     ];

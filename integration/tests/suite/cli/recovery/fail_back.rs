@@ -24,7 +24,7 @@ fn a_planned_fail_back_keeps_the_records_and_brings_each_kind_of_state_in_line()
     REVOCATIONS.iter().chain(&changes).for_each(|line| _ = cli.ok(line));
 
     let plan = old_cli.ok(&format!("{} --dry-run", reverse(&standby)));
-    for text in ["gone: the source has deleted it", "deleted ACL", "revoked access key", "cluster-configs"] {
+    for text in ["gone: the source has deleted it", "would delete ACL", "would revoke access key", "cluster-configs"] {
         assert!(plan.contains(text), "{text}: {plan}");
     }
     assert_eq!(old_cli.json("mirror status"), json!([]));
