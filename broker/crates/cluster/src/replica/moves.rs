@@ -117,17 +117,17 @@ impl Mover {
     pub async fn run(self, cancel: CancellationToken) {
         let this = Arc::new(self);
         let mut in_progress = FuturesUnordered::new();
-        let mut busy: Vec<ReplicaName> = Vec::new();
-        // The moves that lack space, with their destinations. They count as busy, but take no turn.
+        let mut running: Vec<ReplicaName> = Vec::new();
+        // The moves that lack space, with their destinations. They take no turn.
         let mut waiting: Vec<(ReplicaName, usize)> = Vec::new();
         loop {
-            for (name, _) in waiting.extract_if(.., |(name, to)| !this.directories.is_move_requested(name, *to)) {
-                busy.retain(|other| *other != name);
-            }
+            waiting.retain(|(name, to)| this.directories.is_move_requested(name, *to));
             this.report(&waiting);
             while in_progress.len() < this.max_concurrent {
+                let mut busy = running.clone();
+                busy.extend(waiting.iter().map(|(name, _)| name.clone()));
                 let Some((name, to)) = this.directories.next_move(&busy) else { break };
-                busy.push(name.clone());
+                running.push(name.clone());
                 in_progress.push(this.clone().execute(name, to));
             }
             // One resumes at a time, or two that do not fit together would fill the disk again and again.
@@ -135,12 +135,15 @@ impl Mover {
             tokio::select! {
                 () = cancel.cancelled() => return,
                 () = this.directories.moves_changed() => {}
-                Some((name, full_dir)) = in_progress.next() => match full_dir {
-                    Some(to) => waiting.push((name, to)),
-                    None => busy.retain(|other| *other != name),
-                },
+                Some((name, full_dir)) = in_progress.next() => {
+                    running.retain(|other| *other != name);
+                    if let Some(to) = full_dir {
+                        waiting.push((name, to));
+                    }
+                }
                 () = sleep(RETRY_BACKOFF), if may_resume => if let Some(at) = this.first_with_space(&waiting).await {
                     let (name, to) = waiting.remove(at);
+                    running.push(name.clone());
                     in_progress.push(this.clone().execute(name, to));
                 },
             }
