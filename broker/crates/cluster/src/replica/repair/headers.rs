@@ -173,7 +173,12 @@ impl SegmentRepairer {
             return Ok(Replacement::Superseded);
         }
         partition.wait_all_durable().await;
-        tracing::warn!(?partition, offset, "replicas had a batch at different offsets or epochs; copied it again");
+        tracing::warn!(
+            ?partition,
+            offset,
+            "replicas had a batch at different offsets or epochs; copied it again. Either its producer sent it again \
+             to a new leader, which is harmless, or its header was corrupt"
+        );
         Ok(Replacement::Done)
     }
 }
