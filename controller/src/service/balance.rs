@@ -26,6 +26,7 @@ use crate::{
         reassign::{AlterPartitionReassignments, PlannedReassignments, Reassignments, Target},
     },
     image::{ConfigKind, MetadataImage, SharedImage},
+    raft::disk::blocking,
 };
 
 /// Maximum changes logged individually per plan. The remainder is logged as a count.
@@ -184,10 +185,7 @@ impl Controller {
             }
             Round { cancellations, plan, holds, is_moving: load.is_moving() }
         };
-        match self.running.offload {
-            true => tokio::task::spawn_blocking(work).await.unwrap_or_default(),
-            false => goatq_storage::io::sim::delays::run_job(work).await,
-        }
+        blocking(self.running.offload, move || Ok(work())).await.unwrap_or_default()
     }
 
     /// Submits a plan and returns the number of accepted changes.
