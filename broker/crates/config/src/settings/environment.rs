@@ -8,13 +8,14 @@ use goatq_protocol::properties;
 use super::{Entry, Origin, Problem, unknown};
 use crate::{overrides, table};
 
-/// Variables that goatQ reads, but not as config keys.
+/// Variables that goatQ or the manual's examples read, but not as config keys.
 const RESERVED_VARIABLES: &[&str] = &[
     "GOATQ_BOOTSTRAP_SERVER",
     "GOATQ_COMMAND_CONFIG",
     "GOATQ_CONFIG",
     "GOATQ_LOG",
     "GOATQ_PROFILE",
+    "KAFKA_HOME",
     "KAFKA_LOG4J_ROOT_LOGLEVEL",
 ];
 
@@ -142,6 +143,7 @@ mod tests {
             ("GOATQ_NO_SUCH", "1"),
             ("KAFKA_LOG_DIRS", "/theirs"),
             ("KAFKA_HEAP_OPTS", "-Xmx1g"),
+            ("KAFKA_HOME", "/opt/kafka"),
             ("KAFKA_VERSION", "4"),
             ("PATH", "/bin"),
         ]);
