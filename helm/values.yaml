@@ -323,7 +323,7 @@ metrics:
     labels: {}
     # Where your team reads docs/operate/runbook.md.
     runbookUrl: ""
-    # Adds monitoring/confluent-rules.yaml, which records the series that Confluent's dashboards read.
+    # Adds monitoring/confluent-rules.yaml, which records the series that Confluent's dashboards read. Needs `enabled`.
     confluentNames: false
     # Names of alerts to leave out, and further rule groups.
     disabled: []
