@@ -179,7 +179,7 @@ fn backups_and_mirrors_leave_out_the_nodes_login() {
     let dir = tempfile::tempdir().unwrap();
     let at = dir.path().display();
     let cli = Cli::of(&source);
-    cli.shows("user list", "node SCRAM-SHA-512");
+    cli.shows("user list", "node SCRAM-SHA-256,SCRAM-SHA-512");
     cli.ok("topic create t -p 1 -c min.insync.replicas=1");
     cli.pipe("user create ada --password-file -", "meadow");
     assert_eq!(cli.json(&format!("backup create {at}"))["users"], 1);
@@ -198,7 +198,7 @@ fn backups_and_mirrors_leave_out_the_nodes_login() {
 fn a_change_to_the_other_mechanism_does_not_lock_the_nodes_out() {
     let node = &Topology::new("SASL_PLAINTEXT").start_as(1, "SCRAM-SHA-512", ("node", "secret"));
     let cli = Cli::of(node);
-    cli.shows("user list", "node SCRAM-SHA-512");
+    cli.shows("user list", "node SCRAM-SHA-256,SCRAM-SHA-512");
     cli.pipe("user update node -m SCRAM-SHA-256,SCRAM-SHA-512 --password-file -", "secret");
     delete(node, "node", SHA_256);
     cli.shows("user list", "node SCRAM-SHA-512");
@@ -220,7 +220,7 @@ fn a_restore_gives_the_nodes_login_no_password() {
     assert_eq!(Cli::of(&source).json(&format!("backup create {at}"))["users"], 1);
     let target = Topology::new("SASL_PLAINTEXT").start_as(1, "PLAIN", ("node", "secret"));
     let cli = Cli::of(&target);
-    cli.shows("user list", "node SCRAM-SHA-512");
+    cli.shows("user list", "node SCRAM-SHA-256,SCRAM-SHA-512");
     cli.ok("user delete node -y");
     let report = cli.json(&format!("backup restore {at}")).to_string();
     assert!(report.contains("nodes log in with it"), "{report}");

@@ -60,7 +60,7 @@ impl Topology {
     pub(crate) fn start_as(&self, id: usize, mechanism: &str, (user, password): (&str, &str)) -> Node {
         let login = format!("required username=\"{user}\" password=\"{password}\"");
         let settings = [
-            "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-512",
+            "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512",
             &format!("sasl.jaas.config=PlainLoginModule {login} user_eve=\"secret\"; ScramLoginModule {login};"),
             &format!("sasl.mechanism.controller.protocol={mechanism}"),
             &format!("sasl.mechanism.inter.broker.protocol={mechanism}"),
