@@ -8,7 +8,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::stub::{State, Stub};
 
-/// Starts a broker that has somebody else's topic.
+/// Starts a broker that has a topic that the run did not create.
 fn cluster() -> Stub {
     let stub = Stub::start().unwrap();
     stub.state().topics.insert("perf-orders".to_owned(), Vec::new());

@@ -8,9 +8,8 @@ use goatq_admin::groups::GroupType;
 
 use super::offsets_file::{self, Row};
 use super::{Topics, find};
-use crate::connect::ClientArgs;
+use crate::connect::{ClientArgs, warn};
 use crate::names::Names;
-use crate::table::escape;
 
 #[derive(Debug, Args)]
 pub struct Export {
@@ -32,19 +31,19 @@ impl Export {
         let names = Names::new("group", &self.groups, self.regex)?;
         let mut rows = Vec::new();
         for mut group in find(admin, &names).await? {
-            let name = escape(&group.listing.name);
+            let name = group.listing.name.clone();
             // The file has no types, so a reset in another cluster would give a consumer group this name.
             if group.listing.group_type == GroupType::Share && names.exact().is_none() {
-                eprintln!("goatq: warning: leaving out share group {name}; export it by its name");
+                warn(&format!("leaving out share group {name}; export it by its name"));
                 continue;
             }
             if group.error.is_some() {
                 // This retries, and fails rather than leave the group out.
-                group = admin.group(&group.listing.name).await?;
+                group = admin.group(&name).await?;
             }
             let committed = Row::committed_by(&group);
             if committed.is_empty() {
-                eprintln!("goatq: warning: group {name} has no offsets");
+                warn(&format!("group {name} has no offsets"));
             }
             rows.extend(committed);
         }
