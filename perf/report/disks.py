@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
-from processes import output
+from launcher.process import output
 
 SECTOR_BYTES = 512
 # The columns of /sys/block/*/stat.

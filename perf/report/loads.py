@@ -13,7 +13,8 @@ from typing import Any
 from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic, ResourceType
 
 import disks
-from processes import output, wait_until
+from launcher.process import output
+from processes import wait_until
 from producers import JavaProducer, Stopwatch, json_values, produce_values
 from results import Sample
 from servers import Broker, Goatq, Server

@@ -7,7 +7,8 @@ from tempfile import TemporaryDirectory
 from launcher import Process
 from loads import Loads
 from migration.programs import command
-from processes import install, output
+from launcher.process import output
+from processes import install
 from results import Sample
 from servers import Server
 

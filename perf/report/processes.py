@@ -19,18 +19,6 @@ def install(program: str) -> Path:
     return Path(subprocess.check_output([HERE / "install", program], text=True).strip())
 
 
-def output(*command: object, timeout: float = 60) -> str:
-    """Returns a command's standard output. A failure raises the end of its standard error."""
-    words = [str(word) for word in command]
-    try:
-        done = subprocess.run(words, capture_output=True, text=True, timeout=timeout, check=False)
-    except subprocess.TimeoutExpired:
-        raise TimeoutError(f"{Path(words[0]).name} did not finish within {timeout:.0f} s") from None
-    if done.returncode != 0:
-        raise RuntimeError(done.stderr.strip()[-300:] or f"exit status {done.returncode}")
-    return done.stdout.strip()
-
-
 def wait_until(condition: Callable[[], bool], what: str, timeout: float = 60) -> None:
     deadline = time.monotonic() + timeout
     while not condition():

@@ -14,7 +14,8 @@ import fastavro
 
 from launcher import Cluster, Node, Settings, reserve_address
 from loads import Loads, settle
-from processes import install, output, resident_mib, wait_until
+from launcher.process import output
+from processes import install, resident_mib, wait_until
 from producers import produce_values
 from results import Sample
 from schemas.oracle.client import Client

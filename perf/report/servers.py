@@ -14,8 +14,9 @@ from confluent_kafka.admin import AdminClient
 import confined
 import disks
 from launcher import Cluster, KafkaNode, Node, Process, Settings, reserve_address, reserve_port, write_properties
+from launcher.process import output
 from launcher.volume import Volume
-from processes import install, output, wait_until
+from processes import install, wait_until
 from relay import relay
 
 HOST = "127.0.0.1"

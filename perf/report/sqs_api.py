@@ -12,7 +12,8 @@ from typing import Any
 
 from launcher import Cluster, Settings, check, reserve_address
 from loads import Loads
-from processes import install, output, resident_mib, wait_until
+from launcher.process import output
+from processes import install, resident_mib, wait_until
 from results import Sample
 from servers import HOST, KEEP_COMPILER_THREADS, Goatq, Server
 
