@@ -41,9 +41,13 @@ pub fn is_sole_mechanism(config: &SaslConfig, mechanism: &str) -> bool {
 
 /// Judges a user by its salts. Another tool may use the same lengths, so the result is only fit for a report.
 pub fn risk(config: &SaslConfig, image: &MetadataImage, user: &str) -> Option<Risk> {
-    let mut stored = Hash::ALL.into_iter().filter(|hash| credential(image, *hash, user).is_some());
-    let has_retired_other = stored.all(|hash| is_sole_mechanism(config, hash.mechanism()));
-    let salts: Vec<_> = Hash::ALL.into_iter().filter_map(|hash| Some(credential(image, hash, user)?.salt)).collect();
+    let mut has_retired_other = true;
+    let mut salts = Vec::new();
+    for hash in Hash::ALL {
+        let Some(stored) = credential(image, hash, user) else { continue };
+        has_retired_other &= is_sole_mechanism(config, hash.mechanism());
+        salts.push(stored.salt);
+    }
     if has_retired_other && salts.iter().all(|salt| salt.starts_with(MARKER)) {
         return None;
     }
