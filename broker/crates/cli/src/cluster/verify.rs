@@ -107,7 +107,7 @@ impl PickReplica {
         args.confirm(format!("Overwrite the segments of {topic}-{index} that differ from those of broker {broker}?"))?;
         let request = self.partition.request(Operation::Verify);
         let picked = verify(admin, &replicas, ScrubRequest { source: *broker, ..request.clone() }).await?;
-        args.note(format!("Replaced {}.", count(total(runs(&picked)).repaired, "segment")));
+        args.note(format!("Made {}.", count(total(runs(&picked)).repaired, "repair")));
         // The source may have compared itself before the others had its copy.
         report(args, &verify(admin, &replicas, request).await?, &[])
     }
