@@ -12,9 +12,9 @@ use super::{Job, ReplicaTask, Tiering};
 
 const NO_STORE: &str = "this node has tiered partitions but no object store, so it cannot read, upload or delete their \
     remote records. Set remote.log.storage.url as on the other nodes, and restart it";
-const UNKNOWN_STORE: &str = "this node's object store is not the cluster's, so the node uploads nothing and keeps its \
-    local records. Mount the store or correct the URL; all nodes must share one remote.log.storage.url. After a move to \
-    another store, run `goatq cluster claim-store`";
+const UNKNOWN_STORE: &str = "this node's object store is not known to be the cluster's, so the node uploads nothing \
+    and keeps its local records. If this lasts, mount the store or correct the URL; all nodes must share one \
+    remote.log.storage.url. After a move to another store, run `goatq cluster claim-store`";
 const DISPUTED_STORE: &str = "a copy of this cluster, or its original, may need the objects of tiered storage, so this \
     cluster deletes none. Retire the other cluster, if there is one, or give it a store of its own. Then run `goatq \
     cluster claim-store`";

@@ -2,7 +2,7 @@
 
 use super::*;
 
-const OTHER_STORE: &str = "object store is not the cluster's";
+const OTHER_STORE: &str = "object store is not known to be the cluster's";
 const DISPLACED: &str = "object store was last written from other disks";
 const DISPUTED: &str = "may need the objects of tiered storage";
 
