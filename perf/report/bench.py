@@ -6,7 +6,7 @@ import time
 from collections.abc import Generator, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -14,7 +14,7 @@ from catalogue import Row
 from loads import Loads, settle
 from processes import cpu_seconds, jit_seconds
 from results import Cell, Sample
-from servers import Server
+from servers import Disk, Server
 
 # A JVM is warm when its JIT compiler takes less than this share of its CPU time.
 WARM_JIT_PERCENT = 5
@@ -73,7 +73,8 @@ class Bench:
             for row in rows:
                 if not self.has_time():
                     return
-                cells = {s: Cell(version=versions.get(s, ""), samples=[], failures=[*failures[s]]) for s in servers}
+                columns = [server for server in servers if row.disk_load or not isinstance(server, Disk)]
+                cells = {s: Cell(version=versions.get(s, ""), samples=[], failures=[*failures[s]]) for s in columns}
                 for number in range(max(1, round(self.rounds * row.rounds_factor))):
                     self.run_round(row, number, cells)
                     yield row, {server.name: cell for server, cell in cells.items()}
@@ -103,6 +104,8 @@ class Bench:
 
     def warm(self, row: Row, server: Server) -> None:
         deadline = time.monotonic() + (row.warm_up_s if server.is_jvm else row.others_warm_up_s) * self.warm_up
+        if row.jvm_warm_up_load and server.is_jvm:
+            row = replace(row, load=row.jvm_warm_up_load)
         while time.monotonic() < deadline:
             # A cold JVM may fall behind an offered rate. A lasting fault fails the measured run too.
             with recording([], f"{row.title}: {server.name}, warm-up"):
@@ -116,8 +119,9 @@ class Bench:
         if (leftover := disk_usage(server.directory.parent)) > MAX_LEFTOVER_BYTES:
             raise RuntimeError(f"earlier runs left {leftover / 1e9:.1f} GB; the limit is {MAX_LEFTOVER_BYTES / 1e9} GB")
         cpu, jit = cpu_seconds(server.pids), jit_seconds(server.pids)
+        load = row.disk_load if row.disk_load and isinstance(server, Disk) else row.load
         try:
-            sample = row.load(self.loads, server)
+            sample = load(self.loads, server)
             if server.is_jvm and "JIT %" not in sample:
                 sample["JIT %"] = 100 * (jit_seconds(server.pids) - jit) / max(0.01, cpu_seconds(server.pids) - cpu)
         finally:

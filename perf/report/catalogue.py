@@ -14,7 +14,7 @@ import sqs_api
 import storage
 import tiered
 from loads import Loads
-from results import Sample
+from results import IDLE, Sample
 from servers import (
     Broker,
     ContainedGoatq,
@@ -23,12 +23,14 @@ from servers import (
     JournalDiskGoatq,
     Kafka,
     LimitedGoatq,
+    MajorityGoatq,
     MeteredGoatq,
     Nats,
     PageCacheGoatq,
     PooledGoatq,
     RabbitMQ,
     Server,
+    SyncingKafka,
 )
 
 
@@ -48,6 +50,10 @@ class Row:
     rounds_factor: float = 1
     # The load mostly waits for timers, so all servers run it at the same time.
     concurrent: bool = False
+    # Replaces the load in the warm-up of a JVM.
+    jvm_warm_up_load: Callable[..., Sample] | None = None
+    # What the disk alone runs in the same rounds, if it is among the servers.
+    disk_load: Callable[..., Sample] | None = None
 
 
 @dataclass(frozen=True)
@@ -70,8 +76,18 @@ def brokers(binaries: dict[str, Path], nodes: int = 1) -> list[Broker]:
     return [Kafka("Kafka", nodes), *goatqs(binaries, nodes)]
 
 
-def both_modes(binaries: dict[str, Path]) -> list[Broker]:
-    return [*brokers(binaries), *(PageCacheGoatq(f"{name}, page-cache", 1, path) for name, path in binaries.items())]
+def pairs(binaries: dict[str, Path]) -> list[Broker]:
+    """The brokers that sync before they acknowledge, and then those that do not."""
+    return [
+        SyncingKafka("Kafka, fsync", 1),
+        *(Goatq(f"{name}, fsync", 1, binary) for name, binary in binaries.items()),
+        Kafka("Kafka, no fsync", 1),
+        PageCacheGoatq("goatQ, no fsync", 1, binaries["goatQ"]),
+    ]
+
+
+def pairs_and_disk(binaries: dict[str, Path]) -> list[Server]:
+    return [Disk("Disk"), *pairs(binaries)]
 
 
 def on_volumes(create: Callable[[dict[str, Path]], list[Broker]], binaries: dict[str, Path]) -> list[Broker]:
@@ -103,9 +119,10 @@ def in_containers(binaries: dict[str, Path]) -> list[Broker]:
     return [ContainedGoatq(name, 1, binary) for name, binary in binaries.items()]
 
 
-def distant_brokers(binaries: dict[str, Path]) -> list[Broker]:
-    servers = brokers(binaries, 3)
+def cloud_clusters(binaries: dict[str, Path]) -> list[Broker]:
+    servers = [*brokers(binaries, 3), MajorityGoatq("goatQ, fsync-majority", 3, binaries["goatQ"])]
     for server in servers:
+        server.has_volume = True
         server.round_trip_s = 0.002
     return servers
 
@@ -130,39 +147,31 @@ def queue_servers(binaries: dict[str, Path]) -> list[Server]:
 
 
 THROUGHPUT = ("MB/s", "CPU s/GB")
-LATENCY = ("p50 ms", "p99 ms")
+LATENCY = ("p50 ms", "p99 ms", IDLE)
 QUEUE = ("records/s", "CPU µs/record", "RSS MiB")
 REBALANCE = ("s", "CPU s")
 DISK_WORK = ("disk bytes per byte", "disk writes/s", "disk flushes/s")
-WRITES = (*THROUGHPUT, *DISK_WORK, "p50 ms", "p99.9 ms")
+WRITES = (*THROUGHPUT, *DISK_WORK)
 READS = (*THROUGHPUT, "disk bytes read per byte", "disk reads/s")
-END_TO_END = (*LATENCY, "p99.9 ms", *THROUGHPUT, *DISK_WORK, "RSS MiB", "MB deleted")
+END_TO_END = ("p50 ms", "p99 ms", "p99.9 ms", IDLE, "cores", *DISK_WORK, "RSS MiB")
 
-DISK = [Row("disk", "1 GB in synced writes of 1 MiB to a growing file", Loads.disk, ("MB/s",))]
+EMPTY = [Row("idle", "A new node without topics", Loads.idle, ("RSS MiB",), concurrent=True)]
 BULK = partial(Loads.produce, records=1_000_000)
+# Each rate leaves a quarter of two slow cores idle, with every broker.
 HEADLINE = [
     Row(
         "openmessaging",
-        "100 partitions, Java clients at their defaults, 50,000 records/s",
-        partial(storage.headline, clients=storage.java_clients, partitions=100, rate=50_000),
+        "100 partitions, Java clients at their defaults, 2,000 records/s",
+        partial(storage.java_clients, partitions=100, rate=2_000),
         END_TO_END,
+        1,
     ),
     Row(
         "steady-1000",
-        "1,000 partitions, 16 KiB batches, 50,000 records/s",
-        partial(storage.headline, clients=storage.perf_clients, partitions=1000, rate=50_000, connections=4),
+        "1,000 partitions, 10,000 records/s",
+        partial(storage.perf_clients, partitions=1000, rate=10_000),
         END_TO_END,
     ),
-]
-DISTANT = [
-    Row(
-        "steady-rf3",
-        "RF 3, 2 ms between nodes, 100 partitions, 10,000 records/s",
-        partial(
-            storage.headline, clients=storage.perf_clients, partitions=100, length_s=30, rate=10_000, batch_bytes="512k"
-        ),
-        END_TO_END,
-    )
 ]
 
 
@@ -173,16 +182,23 @@ def full_speed(name: str, note: str, partitions: int, measures: tuple[str, ...] 
 
 
 FULL_SPEED = [
-    Row("burst", "A burst of 1 GB in 64 KiB batches", BULK, (*THROUGHPUT, "RSS MiB"), 45, 1),
+    Row("burst", "A burst of 1 GB in 64 KiB batches", BULK, THROUGHPUT, 45, 1, disk_load=Loads.disk_rate),
     *(full_speed("write", "full speed", partitions) for partitions in (12, 100, 1000)),
 ]
 LAGGING = ("MB/s read", "MB/s written")
 READING = [
     Row("fetch", "One consumer rereads 100 MB", Loads.fetch, THROUGHPUT, 3),
     *(
-        Row(f"cold-{count}", f"Cold read of {count:,} partitions", partial(storage.cold_read, partitions=count), READS)
+        Row(
+            f"cold-{count}",
+            f"Cold read of {count:,} partitions",
+            partial(storage.cold_read, partitions=count),
+            READS,
+            10,
+        )
         for count in (10, 1000)
     ),
+    Row("lagging", "Three consumers 512 MiB behind a producer", storage.lagging, LAGGING, 5),
 ]
 VOLUME = [
     *(
@@ -218,17 +234,14 @@ DOWNTIME = [
     Row("stop", "A clean stop after 2 GiB", partial(cloud.downtime, clean=True), ("s to stop", *START)),
     Row("kill", "kill -9 after 2 GiB", partial(cloud.downtime, clean=False), START),
 ]
-MODES = [
-    *(
-        Row(
-            f"cpu-{partitions}",
-            f"{partitions} partitions, {kib} KiB batches, 15 s from idle",
-            partial(storage.from_idle, partitions=partitions, batch=f"{kib}k"),
-            THROUGHPUT,
-        )
-        for partitions, kib in [(100, 16), (12, 64)]
-    ),
-    Row("lagging", "Three consumers 512 MiB behind a producer", storage.lagging, LAGGING, 60),
+FROM_IDLE = [
+    Row(
+        f"cpu-{partitions}",
+        f"{partitions} partitions, {kib} KiB batches, 15 s from idle",
+        partial(storage.from_idle, partitions=partitions, batch=f"{kib}k"),
+        THROUGHPUT,
+    )
+    for partitions, kib in [(100, 16), (12, 64)]
 ]
 COMMIT = [
     Row(
@@ -256,14 +269,20 @@ CONTAINER = [
 ]
 SMALL = partial(Loads.latency, rate=5_000)
 SMALL_MEASURES = (*LATENCY, "cores")
-OFFERED_RATES = {
-    rate: Row(
-        "latency", f"{rate:,} records/s, end to end", partial(Loads.latency, rate=rate), SMALL_MEASURES, warm_up_s
-    )
-    for rate, warm_up_s in [(5_000, 18), (25_000, 2), (100_000, 0)]
-}
+SINGLE_RECORDS = Row(
+    "latency",
+    "200 records/s, no linger",
+    partial(Loads.latency, rate=200),
+    SMALL_MEASURES,
+    60,
+    jvm_warm_up_load=Loads.small_requests,
+    disk_load=Loads.disk_latency,
+)
+OFFERED_RATES = [
+    Row("latency", f"{rate:,} records/s, 5 ms linger", partial(Loads.latency, rate=rate, linger_ms=5), SMALL_MEASURES)
+    for rate in (2_000, 10_000, 40_000)
+]
 ONE_NODE = [
-    *OFFERED_RATES.values(),
     Row("librdkafka", "librdkafka producer, lz4", Loads.librdkafka, THROUGHPUT, 6),
     Row("transactions", "Java producer, transactions", Loads.transactions, ("commits/s", "CPU ms/commit"), 8),
     Row("tls", "64 KiB batches, TLS", partial(Loads.produce, records=300_000, tls=True), THROUGHPUT, 14),
@@ -297,17 +316,37 @@ CEILINGS = [
     ),
 ]
 THREE_NODES = [
+    Row(
+        "steady-rf3",
+        "RF 3, 100 records/s of 10 KiB",
+        cloud.replicated,
+        (*LATENCY, "cores"),
+        240,
+        jvm_warm_up_load=Loads.small_requests,
+    ),
+    Row(
+        "slow-disk",
+        "The same, while one disk takes 200 ms per write",
+        partial(cloud.replicated, latency_s=0.2),
+        LATENCY,
+    ),
     *(
         Row(
             "follower",
             f"1 record/s, consumer on {name}",
-            partial(Loads.trickle, node=node),
-            ("p50 ms",),
+            partial(cloud.on_gp3, load=Loads.trickle, node=node),
+            ("p50 ms", IDLE),
             concurrent=True,
         )
         for node, name in enumerate(["the leader", "a follower"])
     ),
-    Row("fail-over", "Leader frozen, until Metadata has a new one", Loads.fail_over, ("s",), concurrent=True),
+    Row(
+        "fail-over",
+        "Leader frozen, until Metadata has a new one",
+        partial(cloud.on_gp3, load=Loads.fail_over),
+        ("s",),
+        concurrent=True,
+    ),
 ]
 SINGLE_MESSAGES = partial(Loads.queue, connections=32, batch_records=1)
 QUEUES = [
@@ -375,23 +414,23 @@ SQS_MESSAGES = [
 LONG_POLLS = [Row("long-polls", "10,000 waiting long polls", sqs_api.long_polls, ("RSS MiB", "RSS MiB without polls"))]
 
 TABLES = [
-    Table("volume", "A cloud volume", partial(on_volumes, both_modes), VOLUME),
+    Table("idle", "Memory at rest", pairs_and_disk, EMPTY),
+    Table("writes", "Writes at full speed", pairs_and_disk, FULL_SPEED),
+    Table("modes", "Writes from idle", pairs_and_disk, FROM_IDLE),
+    Table("streaming", "Latency by rate", pairs_and_disk, [SINGLE_RECORDS, *OFFERED_RATES]),
+    Table("headline", "Steady loads on one node", pairs_and_disk, HEADLINE),
+    Table("reads", "Reads", pairs_and_disk, READING),
+    Table("streaming", "Short runs on one node", pairs_and_disk, ONE_NODE),
+    Table("cluster", "Three nodes", cloud_clusters, THREE_NODES, isolated=True),
+    Table("volume", "A cloud volume", partial(on_volumes, pairs), VOLUME),
     Table("standby", "A standby in another region", primaries, STANDBY),
     Table("commit", "The commit thread", goatqs, COMMIT),
-    Table("modes", "Both durability modes on a local disk", both_modes, MODES),
     Table("downtime", "Stop and start on a 125 MB/s volume", partial(on_volumes, goatqs), DOWNTIME),
-    Table("writes", "Writes at full speed", brokers, FULL_SPEED),
-    Table("reads", "Reads", brokers, READING),
-    Table("headline", "Steady loads on one node", brokers, HEADLINE),
-    Table("streaming", "Short runs on one node", brokers, ONE_NODE),
-    Table("headline", "A steady load on three nodes", distant_brokers, DISTANT, isolated=True),
     Table("limited", "A disk limited to 125 MB/s and 3,000 writes/s", on_limited_disks, LIMITED_DISK),
     Table("journal", "A second such disk for the journal", with_journal_disk, JOURNAL_DISK),
     Table("writes", "Writes at full speed on three nodes", partial(goatqs, nodes=3), REPLICATED),
     Table("recovery", "Recovery", goatqs, RECOVERY),
     Table("container", "A container with 512 MiB", in_containers, CONTAINER),
-    Table("streaming", "Three nodes", partial(brokers, nodes=3), THREE_NODES),
-    Table("streaming", "The disk's sustained rate", lambda _: [Disk("File system")], DISK),
     Table("drivers", "With and without io_uring", drivers, DRIVERS),
     Table("ceilings", "Threads and locks", lambda binaries: [MeteredGoatq("goatQ", 1, binaries["goatQ"])], CEILINGS),
     Table("queues", "Work queues", queue_servers, QUEUES),
@@ -412,19 +451,14 @@ TABLES = [
 ]
 # Names that select several groups and sections. `manual` has the rows that performance.md shows.
 SELECTIONS = {
-    "storage": {"headline", "writes", "reads", "limited", "journal-1000", "recovery", "container"},
+    "disk": {"burst"},
+    "headline": {"steady-rf3"},
+    "streaming": {"follower", "fail-over"},
+    "modes": {"lagging"},
+    "storage": {"headline", "steady-rf3", "writes", "reads", "limited", "journal-1000", "recovery", "container"},
     "manual": {
         *("openmessaging", "steady-rf3", "bandwidth", "replay", "lagging", "burst", "write-1000", "fetch", "cold-10"),
         *("latency", "librdkafka", "transactions", "tls", "follower", "fail-over", "recovery", "ceilings"),
-        "queues",
+        *("idle", "slow-disk", "queues"),
     },
-}
-# The README's figures by section: at most eight, wins and losses alike. A section shows its last measured row.
-README = {
-    "openmessaging": ("p99 ms", "CPU s/GB"),
-    "latency": ("p50 ms",),
-    "replay": ("p50 ms", "p50 ms alone"),
-    "bandwidth": ("MB/s",),
-    "burst": ("MB/s",),
-    "fail-over": ("s",),
 }

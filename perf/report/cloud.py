@@ -4,8 +4,9 @@ import math
 import os
 import re
 import time
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from statistics import median
 from tempfile import TemporaryDirectory
@@ -26,6 +27,7 @@ from storage import RECORDS_PER_GIB, Meter, drop_caches, fill, journal_mib, rest
 # The baseline of a gp3 volume, and a smaller volume with its proportions, which two cores can fill.
 GP3 = {"mb_per_s": 125, "iops": 3000}
 SMALL_GP3 = {"mb_per_s": 50, "iops": 1200}
+LATENCY_S = 0.001
 # Twice what the smaller volume takes.
 OFFERED_RECORDS_PER_S = 100_000
 # Linux's default is a fifth of the available memory, which could take minutes to fill.
@@ -61,6 +63,30 @@ def replay(loads: Loads, broker: Broker) -> Sample:
             consumers = pool.submit(loads.measure, broker, "consume", topic=history, connections=16, **window)
             sample = loads.measure(broker, "produce", topic=topic, rate=50, **window)
             return sample | {"p50 ms alone": alone["p50 ms"], "MB/s read": consumers.result()["MB/s"]}
+
+
+@contextmanager
+def gp3_volumes(broker: Broker, first_latency_s: float = LATENCY_S) -> Iterator[None]:
+    with ExitStack() as limits:
+        for volume in broker.modeled_volumes:
+            latency_s = first_latency_s if volume is broker.volume else LATENCY_S
+            limits.enter_context(volume.limited(latency_s=latency_s, **GP3))
+        yield
+
+
+def on_gp3(loads: Loads, broker: Broker, load: Callable[..., Sample], **options: Any) -> Sample:
+    with gp3_volumes(broker):
+        return load(loads, broker, **options)
+
+
+def replicated(loads: Loads, broker: Broker, latency_s: float = LATENCY_S) -> Sample:
+    """Each call gives the next node's volume the latency, so that three rounds include the active controller's."""
+    broker.modeled_volumes.rotate()
+    with loads.topic(broker) as topic:
+        options: dict[str, Any] = {"topic": topic, "rate": 100, "record_size": "10k", "batch_bytes": "512k"}
+        loads.measure(broker, "end-to-end --sessions", **options)
+        with gp3_volumes(broker, latency_s):
+            return loads.measure(broker, "end-to-end --sessions", duration=loads.duration(10), **options)
 
 
 def large_batches(loads: Loads, broker: Broker) -> Sample:

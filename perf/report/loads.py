@@ -5,6 +5,7 @@ import json
 import os
 import shutil
 import signal
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -14,9 +15,9 @@ from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource
 
 import disks
 from launcher.process import output
-from processes import wait_until
+from processes import IdleMeter, resident_mib, wait_until
 from producers import JavaProducer, Stopwatch, json_values, produce_values
-from results import Sample
+from results import IDLE, Sample
 from servers import Broker, Goatq, Server
 
 # The prefix of topics that last for one run.
@@ -70,6 +71,7 @@ class Loads:
         window = {"warm_up": 0} if "records" in options else {"warm_up": 0.3, "duration": max(0.3, 2 * self.scale)}
         options = {"bootstrap": server.address(), "broker_pid": server.pids, **window, **options}
         options["timeout"] = options.get("timeout", 60) + options.get("duration", 0)
+        idle = IdleMeter()
         report = self.perf(f"{command} --quiet", json="-", **options)
         latency, cost = report["end_to_end"] or report["latency"] or {}, report["broker"]
         if report["missing"] or not report["records"]:
@@ -86,6 +88,7 @@ class Loads:
             "RSS MiB": cost["rss_bytes"] / 2**20,
             "peak RSS MiB": cost["peak_rss_bytes"] / 2**20,
             "client cores": report["client"]["cpu_s"] / report["client"]["seconds"],
+            IDLE: idle.percent(options["warm_up"] + report["elapsed_s"]),
             **{measure: latency[field] / 1e3 for measure, field in QUANTILES.items() if latency},
             **report["figures"],
         }
@@ -111,15 +114,27 @@ class Loads:
                 self.perf("topic delete", **target)
                 await_deletion(broker)
 
-    def disk(self, server: Server) -> Sample:
-        probe = "^sustained synced writes of 1 MiB, growing file$"
-        (line,) = self.perf("limit", dir=server.directory, only=probe, bytes=f"{self.scaled(1000)}m", json="-")["lines"]
+    def probe(self, server: Server, name: str, mib: int) -> Any:
+        options: dict[str, Any] = {"bytes": f"{self.scaled(mib)}m", "seconds": self.duration(2), "json": "-"}
+        (line,) = self.perf("limit", dir=server.directory, only=f"^{name}$", **options)["lines"]
         if line.get("impossible"):
             raise RuntimeError(line["impossible"])
-        return {"MB/s": line["mb_per_s"]}
+        return line
+
+    def disk_rate(self, server: Server) -> Sample:
+        name = "sustained synced writes of 1 MiB, overwritten file, direct, 2 under way"
+        return {"MB/s": self.probe(server, name, 1000)["mb_per_s"]}
+
+    def disk_latency(self, server: Server) -> Sample:
+        latency = self.probe(server, "append and sync 4 KiB, overwritten file, direct", 100)["latency"]
+        return {measure: latency[field] / 1e3 for measure, field in QUANTILES.items()}
+
+    def idle(self, server: Server) -> Sample:
+        time.sleep(self.duration(2))
+        return {"RSS MiB": sum(map(resident_mib, server.pids))}
 
     def produce(self, broker: Broker, records: int, tls: bool = False) -> Sample:
-        options: dict[str, object] = {"records": self.scaled(records), "batch_bytes": "64k", "connections": 4}
+        options: dict[str, object] = {"records": self.scaled(records), "batch_bytes": "64k", "connections": 16}
         if tls:
             options |= {"bootstrap": broker.tls_address, "command_config": broker.directory / "client.properties"}
         with self.topic(broker) as topic:
@@ -135,10 +150,15 @@ class Loads:
             self.measure(broker, "produce", topic=topic, records=self.scaled(100_000), batch_bytes="64k")
             return self.measure(broker, "consume", topic=topic, record_size="1k", duration=max(0.3, self.scale))
 
-    def latency(self, broker: Broker, rate: int) -> Sample:
+    def latency(self, broker: Broker, rate: int, linger_ms: int = 0) -> Sample:
         with self.topic(broker) as topic:
-            options = {"rate": rate, "batch_bytes": "64k", "fetch_max_wait_ms": 100}
+            options = {"rate": rate, "linger": linger_ms, "batch_bytes": "512k", "duration": max(0.3, 3 * self.scale)}
             return self.measure(broker, "end-to-end --sessions", topic=topic, **options)
+
+    def small_requests(self, kafka: Broker) -> Sample:
+        """Gives the JIT compiler more calls in seconds than a light load does in minutes."""
+        with self.topic(kafka, 12, f"flush.messages={10**9}") as topic:
+            return self.measure(kafka, "end-to-end --sessions", topic=topic, rate=5000, duration=self.duration(15))
 
     def librdkafka(self, broker: Broker) -> Sample:
         with self.topic(broker) as topic:

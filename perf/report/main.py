@@ -15,6 +15,7 @@ from pathlib import Path
 
 import markdown
 import plots
+import readme
 import results
 from bench import Bench, log
 from catalogue import SELECTIONS, TABLES, Row
@@ -62,7 +63,7 @@ def parse_arguments() -> argparse.Namespace:
     add("--dir", type=absolute, default=ROOT / "target", help="a directory on the disk to measure (default: target)")
     add("--rounds", type=int, default=3, help="runs per row and server (default: 3)")
     add("--scale", type=float, default=1, help="multiplies the length of each run; 0.01 to 3 (default: 1)")
-    add("--seconds", type=positive, help="the length of headline and full-speed runs (default: 10 to 60)")
+    add("--seconds", type=positive, help="the length of headline and full-speed runs (default: 10 to 30)")
     add("--minutes", type=positive, default=math.inf, help="start no row after this time")
     add("--set", type=setting, action="append", default=[], metavar="KEY=VALUE", help="a broker config for --goatq")
     add("--memory", type=positive, metavar="MIB", help="run goatQ in a cgroup with this much memory per node")
@@ -156,8 +157,8 @@ def write_pages(out: Path, path: Path) -> None:
     page.write_text(markdown.replace((MANUAL / page.name).read_text(), paragraphs))
     log(f"wrote {page}")
     if out == MANUAL:
-        readme = ROOT / "README.md"
-        readme.write_text(markdown.replace(readme.read_text(), markdown.summary(saved)))
+        front_page = ROOT / "README.md"
+        front_page.write_text(markdown.replace(front_page.read_text(), readme.table(saved)))
 
 
 def main() -> int:

@@ -1,14 +1,13 @@
-"""The generated parts of performance.md and the README."""
+"""The generated parts of performance.md."""
 
 import textwrap
 from statistics import median
 
-from catalogue import README, TABLES, Row
-from results import Cell, Results, RowResult, values
+from catalogue import TABLES, Row
+from results import Cell, Results, RowResult, is_starved, values
 
 BEGIN = "<!-- perf/report/run writes from here -->"
 END = "<!-- to here -->"
-README_COLUMNS = ("goatQ", "Kafka")
 
 
 def number(value: float) -> str:
@@ -18,6 +17,8 @@ def number(value: float) -> str:
 def cell_text(cell: Cell | None, measure: str) -> str:
     if cell and cell["failures"]:
         return "**failed**"
+    if cell and is_starved(cell, measure):
+        return "**starved**"
     runs = values(cell, measure) if cell else []
     if not runs:
         return "–"
@@ -59,7 +60,10 @@ def table(rows: list[Row], results: Results) -> list[str]:
     """Returns paragraphs: the table, its setup and its failures."""
     cells = [(row, name, cell) for row in rows for name, cell in results[row.title]["cells"].items()]
     names = list(dict.fromkeys(name for _, name, _ in cells))
-    jit = {row: median(runs) for row, _, cell in cells if (runs := values(cell, "JIT %"))}
+    jit: dict[Row, float] = {}
+    for row, _, cell in cells:
+        if runs := values(cell, "JIT %"):
+            jit[row] = max(jit.get(row, 0), median(runs))
     header = ["Work", "Measure", *names, *(["JIT"] if jit else [])]
     lines = [header]
     titles, notes = attribute(rows, results)
@@ -77,33 +81,10 @@ def table(rows: list[Row], results: Results) -> list[str]:
 def tables(results: Results, images: dict[str, list[str]]) -> list[str]:
     """Returns paragraphs. `images` holds Markdown by table title."""
     paragraphs = []
-    # The headline loads come first here, but run later, when Kafka is warm.
-    for each in sorted(TABLES, key=lambda each: each.group != "headline"):
+    for each in TABLES:
         if rows := [row for row in each.rows if row.title in results]:
             paragraphs += [f"### {each.title}", *table(rows, results), *images.get(each.title, [])]
     return paragraphs
-
-
-def compare(cells: dict[str, Cell], measure: str) -> list[str]:
-    """Returns the medians of the README's columns, and marks those that are worse than Kafka's."""
-    texts = {name: cell_text(cells.get(name), measure).partition(" (")[0] for name in README_COLUMNS}
-    medians = {name: median(runs) for name in texts if name in cells and (runs := values(cells[name], measure))}
-    for name, value in medians.items():
-        differs = "Kafka" in medians and texts[name] != texts["Kafka"]
-        if differs and (value < medians["Kafka"]) == measure.startswith("MB/s"):
-            texts[name] += " (**behind**)"
-    return [*texts.values()]
-
-
-def summary(results: Results) -> list[str]:
-    """Returns the README's paragraphs."""
-    measured = {row.section: row for each in TABLES for row in each.rows if row.title in results}
-    titles, notes = attribute([measured[section] for section in README if section in measured], results)
-    lines = [["Load", "Measure", *README_COLUMNS]]
-    for row, title in titles.items():
-        for index, measure in enumerate(README[row.section]):
-            lines.append(["" if index else title, measure, *compare(results[row.title]["cells"], measure)])
-    return [grid(lines), *map(wrap, notes)]
 
 
 def replace(page: str, paragraphs: list[str]) -> str:

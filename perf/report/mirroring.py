@@ -5,9 +5,9 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from launcher import Process
+from launcher.process import output
 from loads import Loads
 from migration.programs import command
-from launcher.process import output
 from processes import install
 from results import Sample
 from servers import Server

@@ -7,15 +7,17 @@ import matplotlib
 from matplotlib.axes import Axes
 from matplotlib.figure import Figure
 
-from catalogue import FULL_SPEED, LATENCY, OFFERED_RATES, QUEUE, QUEUES, THROUGHPUT, Row
-from results import Cell, Results, values
+from catalogue import FULL_SPEED, OFFERED_RATES, QUEUE, QUEUES, THROUGHPUT, Row
+from results import Cell, Results, is_starved, values
 
 # From the Okabe-Ito palette, which readers with color blindness can tell apart.
 COLORS = {
-    "goatQ before": "#56b4e9",
+    "goatQ before": "#999999",
+    "goatQ, no fsync": "#56b4e9",
     "goatQ": "#0072b2",
+    "Kafka, no fsync": "#e69f00",
     "Kafka": "#d55e00",
-    "RabbitMQ": "#e69f00",
+    "RabbitMQ": "#000000",
     "NATS, fsync": "#009e73",
     "NATS": "#cc79a7",
 }
@@ -58,14 +60,7 @@ def draw(directory: Path, results: Results) -> dict[str, list[str]]:
     matplotlib.rcParams.update({"svg.fonttype": "none", "svg.hashsalt": "goatq", "font.size": 9})
     images: dict[str, list[str]] = {}
     for table, file, caption, draw_panel, candidates, measures in [
-        (
-            "Short runs on one node",
-            "latency",
-            "Latency against throughput",
-            draw_curves,
-            [*OFFERED_RATES.values()],
-            LATENCY,
-        ),
+        ("Latency by rate", "latency", "Latency against throughput", draw_curves, OFFERED_RATES, ("p50 ms", "p99 ms")),
         ("Writes at full speed", "throughput", "Write throughput and CPU time", draw_bars, FULL_SPEED, THROUGHPUT),
         ("Work queues", "queues", "Queue throughput and CPU time", draw_bars, QUEUES, QUEUE[:2]),
     ]:
@@ -73,7 +68,7 @@ def draw(directory: Path, results: Results) -> dict[str, list[str]]:
         series: Series = {}
         for index, row in enumerate(rows):
             for name, cell in results[row.title]["cells"].items():
-                if cell["samples"] and not cell["failures"]:
+                if name != "Disk" and cell["samples"] and not cell["failures"] and not is_starved(cell, measures[0]):
                     series.setdefault(name, {})[index] = cell
         if series:
             figure = Figure(figsize=(9, 4), layout="constrained")

@@ -36,6 +36,27 @@ def cpu_seconds(pids: Iterable[int]) -> float:
     return sum(stat_seconds(Path(f"/proc/{pid}/stat").read_text()) for pid in pids)
 
 
+class IdleMeter:
+    """Measures how much CPU time the whole machine has to spare from now on."""
+
+    def __init__(self) -> None:
+        self.started = time.monotonic()
+        self.idle = idle_seconds()
+
+    def percent(self, load_s: float) -> float:
+        """Charges all CPU time to a load of this length, so that waits before and after it do not count as idle."""
+        busy = time.monotonic() - self.started - (idle_seconds() - self.idle)
+        return min(100, max(0, 100 * (1 - busy / load_s)))
+
+
+def idle_seconds() -> float:
+    """Returns the mean time in which this process's cores ran nothing. That includes waits for a disk."""
+    cores = {f"cpu{core}" for core in os.sched_getaffinity(0)}
+    lines = map(str.split, Path("/proc/stat").read_text().splitlines())
+    ticks = sum(int(line[4]) + int(line[5]) for line in lines if line[0] in cores)
+    return ticks / os.sysconf("SC_CLK_TCK") / len(cores)
+
+
 def resident_mib(pid: int) -> float:
     [kib] = re.findall(r"VmRSS:\s+(\d+)", Path(f"/proc/{pid}/status").read_text())
     return int(kib) / 1024

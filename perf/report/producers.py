@@ -5,7 +5,7 @@ import random
 import re
 import subprocess
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from functools import cache
 
@@ -33,10 +33,10 @@ class Stopwatch:
         return taken | {"MB/s": size / 1e6 / taken["s"], "CPU s/GB": taken["CPU s"] / (size / 1e9)}
 
 
-def java_command(source: str, heap: str = "512M") -> list[str]:
+def java_command(source: str, heap: str = "512M", options: Sequence[str] = ()) -> list[str]:
     logging = f"-Dlog4j2.configurationFile={ROOT}/integration/kafka/log4j2.properties"
     jvm = ["env", "LOG=error", "java", f"-Xmx{heap}", "-XX:+UseSerialGC", logging, "-cp", f"{install('kafka')}/*"]
-    return [*jvm, str(HERE / source)]
+    return [*jvm, *options, str(HERE / source)]
 
 
 class JavaProducer:

@@ -13,8 +13,8 @@ from typing import Any
 import fastavro
 
 from launcher import Cluster, Node, Settings, reserve_address
-from loads import Loads, settle
 from launcher.process import output
+from loads import Loads, settle
 from processes import install, resident_mib, wait_until
 from producers import produce_values
 from results import Sample

@@ -2,10 +2,14 @@
 
 import json
 from pathlib import Path
+from statistics import median
 from typing import TypedDict
 
 # One run's values by measure, such as "MB/s".
 Sample = dict[str, float]
+IDLE = "idle CPU %"
+# With less idle CPU time, a latency mostly shows how long threads wait for a core.
+MIN_IDLE_PERCENT = 25
 
 
 class Cell(TypedDict):
@@ -40,3 +44,9 @@ def save(path: Path, results: Results) -> None:
 
 def values(cell: Cell, measure: str) -> list[float]:
     return [sample[measure] for sample in cell["samples"] if measure in sample]
+
+
+def is_starved(cell: Cell, measure: str) -> bool:
+    """Whether the measure is a latency from a machine that was short of CPU time."""
+    idle = values(cell, IDLE)
+    return measure.startswith(("p50 ", "p99")) and bool(idle) and median(idle) < MIN_IDLE_PERCENT

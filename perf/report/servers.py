@@ -5,6 +5,7 @@ import re
 import shlex
 import socket
 import sys
+from collections import deque
 from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Any
@@ -100,7 +101,7 @@ class Disk(Server):
     """The file system alone."""
 
     def launch(self) -> str:
-        return output("findmnt", "--noheadings", "--first-only", "--output=FSTYPE", "--target", self.directory)
+        return ""
 
 
 class Broker(Server):
@@ -112,13 +113,18 @@ class Broker(Server):
     mutual_tls = False
     # Added to each request from one broker to another.
     round_trip_s = 0.0
-    # Puts the data of a single node on `volume`.
+    # Puts the data of each node on a modeled volume of its own.
     has_volume = False
 
     def __init__(self, name: str, size: int) -> None:
         super().__init__(name)
         self.size = size
         self.overrides: Settings = {}
+        self.modeled_volumes: deque[Volume] = deque()
+
+    @property
+    def volume(self) -> Volume:
+        return self.modeled_volumes[0]
 
     def launch(self) -> str:
         key_store = self.create_certificate()
@@ -138,10 +144,6 @@ class Broker(Server):
         if self.size > 1:
             settings["min.insync.replicas"] = 2
             settings["replica.selector.class"] = "org.apache.kafka.common.replica.RackAwareReplicaSelector"
-        if self.has_volume:
-            self.volume = Volume(self.directory / "volume", self.resources)
-            self.volumes = [self.volume.directory]
-            settings["log.dirs"] = self.volume.directory / "data/log"
         admin: dict[str, str | int] = {"log_level": 0}
         if self.mutual_tls:
             certificate = str(self.directory / "certificate.pem")
@@ -150,6 +152,8 @@ class Broker(Server):
             admin |= {"ssl.certificate.location": certificate, "ssl.key.location": str(key_store)}
         self.cluster = self.define({**settings, **self.overrides})
         self.nodes = list(self.cluster.nodes.values())
+        if self.has_volume:
+            self.mount_volumes()
         tls_addresses = [reserve_address() for _ in self.nodes]
         self.tls_address = tls_addresses[0]
         for node, address in zip(self.nodes, tls_addresses, strict=True):
@@ -168,6 +172,13 @@ class Broker(Server):
 
     def connect(self) -> AdminClient:
         return AdminClient({**self.admin_config})
+
+    def mount_volumes(self) -> None:
+        for index, node in enumerate(self.nodes):
+            volume = Volume(self.directory / f"volume-{index}", self.resources)
+            node.settings["log.dirs"] = volume.directory / "data/log"
+            self.modeled_volumes.append(volume)
+        self.volumes = [volume.directory for volume in self.modeled_volumes]
 
     def delay_replication(self, node: Node) -> None:
         """Gives the node an inter-broker listener behind a relay."""
@@ -291,6 +302,13 @@ class PageCacheGoatq(Goatq):
         return super().define({**settings, "log.durability": "page-cache"})
 
 
+class MajorityGoatq(Goatq):
+    """Nodes that commit without their slowest disk."""
+
+    def define(self, settings: Settings) -> Cluster:
+        return super().define({**settings, "log.durability": "fsync-majority"})
+
+
 class MeteredGoatq(Goatq):
     """A node that serves metrics, and measures its clients against quotas that they never reach."""
 
@@ -314,6 +332,13 @@ class Kafka(Broker):
 
     def version(self) -> str:
         return f"{install('kafka').name} on Java {output('java', '--version').split()[1]}"
+
+
+class SyncingKafka(Kafka):
+    """A node with goatQ's durability: it syncs each batch before it acknowledges."""
+
+    def define(self, settings: Settings) -> Cluster:
+        return super().define({**settings, "log.flush.interval.messages": 1})
 
 
 class RabbitMQ(Server):

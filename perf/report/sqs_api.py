@@ -11,8 +11,8 @@ from tempfile import TemporaryDirectory
 from typing import Any
 
 from launcher import Cluster, Settings, check, reserve_address
-from loads import Loads
 from launcher.process import output
+from loads import Loads
 from processes import install, resident_mib, wait_until
 from results import Sample
 from servers import HOST, KEEP_COMPILER_THREADS, Goatq, Server

@@ -19,15 +19,13 @@ from confluent_kafka.admin import OffsetSpec
 import disks
 from launcher import Node, Process
 from loads import Loads
-from processes import cpu_seconds, jit_seconds, resident_mib, thread_seconds
+from processes import IdleMeter, cpu_seconds, jit_seconds, resident_mib, thread_seconds
 from producers import RECORD_BYTES, java_command
-from results import Sample
+from results import IDLE, Sample
 from servers import Broker, Goatq
 
-HEADLINE_SECONDS = 60
+HEADLINE_SECONDS = 20
 FULL_SPEED_SECONDS = 10
-# A consumer that lags by more than this can miss records, which fails the run.
-RETENTION_SECONDS = 15
 RECORDS_PER_GIB = (1 << 30) // RECORD_BYTES
 CONNECTIONS = 16
 
@@ -172,42 +170,30 @@ def sum_offsets(broker: Broker, topic: str, partitions: int, spec: Callable[[], 
     return sum(offset.result().offset for offset in offsets.values())
 
 
-def headline(
-    loads: Loads,
-    broker: Broker,
-    clients: Callable[..., Sample],
-    partitions: int,
-    length_s: float = HEADLINE_SECONDS,
-    **options: Any,
-) -> Sample:
-    """Runs producers and consumers on a topic whose segments roll and expire within the run."""
-    seconds = loads.duration(length_s)
-    timers = {"segment.ms": seconds * 2 / 3, "segment.jitter.ms": seconds / 2, "retention.ms": RETENTION_SECONDS}
-    with loads.topic(broker, partitions, *(f"{key}={1e3 * value:.0f}" for key, value in timers.items())) as topic:
-        sample = clients(loads, broker, topic, seconds, **options)
-        deleted = sum_offsets(broker, topic, partitions, OffsetSpec.earliest)
-        if not deleted and seconds >= length_s:
-            raise RuntimeError("retention deleted nothing")
-        return sample | {"MB deleted": deleted * RECORD_BYTES / 1e6}
+def perf_clients(loads: Loads, broker: Broker, partitions: int, rate: int) -> Sample:
+    seconds = loads.duration(HEADLINE_SECONDS)
+    with loads.topic(broker, partitions) as topic:
+        options: dict[str, Any] = {"topic": topic, "rate": rate, "linger": 5, "batch_bytes": "512k"}
+        # A JVM may fall behind while it compiles. A lasting fault fails the measured run too.
+        with suppress(RuntimeError):
+            loads.measure(broker, "end-to-end --sessions", duration=seconds / 3, **options)
+        return metered(loads, broker, "end-to-end --sessions", duration=seconds, **options)
 
 
-def perf_clients(loads: Loads, broker: Broker, topic: str, seconds: float, **options: Any) -> Sample:
-    options |= {"topic": topic, "linger": 5}
-    # Each JVM compiles for itself, and may fall behind meanwhile. A lasting fault fails the measured run too.
-    lead_in = seconds / 6 * (broker.size if broker.is_jvm else 1)
-    with suppress(RuntimeError):
-        loads.measure(broker, "end-to-end --sessions", duration=lead_in, **options)
-    return metered(loads, broker, "end-to-end --sessions", duration=seconds, **options)
-
-
-def java_clients(_: Loads, broker: Broker, topic: str, seconds: float, rate: int) -> Sample:
-    command = [*java_command("JavaEndToEnd.java"), broker.address(), topic, rate, seconds / 6, seconds]
+def java_clients(loads: Loads, broker: Broker, partitions: int, rate: int) -> Sample:
+    seconds = loads.duration(HEADLINE_SECONDS)
     log = broker.directory / "java.log"
-    with Process(command, log, stdout=subprocess.PIPE) as process:
-        assert process.stdout
-        process.stdout.readline()
-        meter = Meter(broker)
-        if not (line := process.stdout.readline()):
-            raise RuntimeError(f"the Java clients failed: {log.read_text()[-300:]}")
-        sample: Sample = json.loads(line)
-        return sample | meter.read(sample["records"], sample["measured s"])
+    with loads.topic(broker, partitions) as topic:
+        # The optimizing compiler would take a core from the broker for the whole run.
+        java = java_command("JavaEndToEnd.java", options=["-XX:TieredStopAtLevel=1"])
+        command = [*java, broker.address(), topic, rate, seconds / 2, seconds]
+        with Process(command, log, stdout=subprocess.PIPE) as process:
+            assert process.stdout
+            process.stdout.readline()
+            meter = Meter(broker)
+            idle = IdleMeter()
+            if not (line := process.stdout.readline()):
+                raise RuntimeError(f"the Java clients failed: {log.read_text()[-300:]}")
+            sample: Sample = json.loads(line)
+            sample[IDLE] = idle.percent(sample["measured s"])
+            return sample | meter.read(sample["records"], sample["measured s"])

@@ -1,0 +1,74 @@
+"""The README's table: at most eight figures that each read without the manual, wins and losses alike."""
+
+from dataclasses import dataclass
+
+from catalogue import TABLES
+from markdown import cell_text, describe_rounds, describe_run, grid, wrap
+from results import Cell, Results
+
+
+@dataclass(frozen=True)
+class Pair:
+    """The names of two columns of the report."""
+
+    who_syncs: str
+    goatq: str
+    kafka: str
+
+
+@dataclass(frozen=True)
+class Figure:
+    text: str
+    # The figure is from the first row of this section.
+    section: str
+    # Ends with its unit.
+    measure: str
+    pair: Pair
+
+
+BOTH = Pair("Both", "goatQ, fsync", "Kafka, fsync")
+NEITHER = Pair("Neither", "goatQ, no fsync", "Kafka, no fsync")
+DEFAULTS = Pair("goatQ", "goatQ, fsync", "Kafka, no fsync")
+CLUSTER = Pair("goatQ", "goatQ", "Kafka")
+FIGURES = [
+    Figure("Throughput of 16 producers in a burst of 1 GB", "burst", "MB/s", BOTH),
+    Figure("The same burst, without syncs", "burst", "MB/s", NEITHER),
+    Figure("Throughput of small batches on a disk of 50 MB/s", "bandwidth", "MB/s", DEFAULTS),
+    Figure("Median latency from producer to consumer, at 200 records/s", "latency", "p50 ms", DEFAULTS),
+    Figure("p99 latency between Java clients, at 2 MB/s in 100 partitions", "openmessaging", "p99 ms", DEFAULTS),
+    Figure("Median write latency while consumers of old records saturate the disk", "replay", "p50 ms", DEFAULTS),
+    Figure("p99 latency while one of three nodes' disks takes 200 ms per write", "slow-disk", "p99 ms", CLUSTER),
+    Figure("Time to replace a frozen leader, with default timeouts", "fail-over", "s", CLUSTER),
+]
+
+
+def median_text(cell: Cell | None, measure: str) -> str:
+    text = cell_text(cell, measure).partition(" (")[0]
+    return f"{text} {measure.split()[-1]}" if text[0].isdigit() else text
+
+
+def is_behind(goatq: str, kafka: str) -> bool:
+    """Compares two figures as they are printed."""
+    if not (goatq[0].isdigit() and kafka[0].isdigit()):
+        return False
+    ours, theirs = (float(text.split()[0].replace(",", "")) for text in (goatq, kafka))
+    return ours < theirs if goatq.endswith("/s") else ours > theirs
+
+
+def line(figure: Figure, cells: dict[str, Cell]) -> list[str]:
+    goatq = median_text(cells.get(figure.pair.goatq), figure.measure)
+    kafka = median_text(cells.get(figure.pair.kafka), figure.measure)
+    if is_behind(goatq, kafka):
+        goatq += " (**behind**)"
+        if majority := cells.get("goatQ, fsync-majority"):
+            goatq += f"; {median_text(majority, figure.measure)} with `fsync-majority`"
+    return [figure.text, figure.pair.who_syncs, goatq, kafka]
+
+
+def table(results: Results) -> list[str]:
+    """Returns paragraphs: the table, and a note on each run."""
+    measured = {row.section: results[row.title] for each in TABLES for row in each.rows[::-1] if row.title in results}
+    shown = {figure: measured[figure.section] for figure in FIGURES if figure.section in measured}
+    lines = [line(figure, result["cells"]) for figure, result in shown.items()]
+    notes = dict.fromkeys(f"{describe_run(result)}; {describe_rounds(result)}." for result in shown.values())
+    return [grid([["Measure", "Who syncs", "goatQ", "Kafka"], *lines]), *map(wrap, notes)]
