@@ -157,7 +157,7 @@ END_TO_END = ("p50 ms", "p99 ms", "p99.9 ms", IDLE, "cores", *DISK_WORK, "RSS Mi
 
 EMPTY = [Row("idle", "A new node without topics", Loads.idle, ("RSS MiB",), concurrent=True)]
 BULK = partial(Loads.produce, records=1_000_000)
-# Each rate leaves a quarter of two slow cores idle, with every broker.
+# Lower the rate of a row that the report marks as starved.
 HEADLINE = [
     Row(
         "openmessaging",
