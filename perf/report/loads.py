@@ -22,6 +22,8 @@ from servers import Broker, Goatq, Server
 
 # The prefix of topics that last for one run.
 TOPIC_PREFIX = "load"
+# Of writes at full speed. Kafka handles one request of each connection at a time.
+CONNECTIONS = 16
 QUANTILES = {"p50 ms": "p50_us", "p99 ms": "p99_us", "p99.9 ms": "p99_9_us"}
 
 
@@ -134,7 +136,7 @@ class Loads:
         return {"RSS MiB": sum(map(resident_mib, server.pids))}
 
     def produce(self, broker: Broker, records: int, tls: bool = False) -> Sample:
-        options: dict[str, object] = {"records": self.scaled(records), "batch_bytes": "64k", "connections": 16}
+        options: dict[str, object] = {"records": self.scaled(records), "batch_bytes": "64k", "connections": CONNECTIONS}
         if tls:
             options |= {"bootstrap": broker.tls_address, "command_config": broker.directory / "client.properties"}
         with self.topic(broker) as topic:

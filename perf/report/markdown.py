@@ -39,17 +39,13 @@ def describe_run(result: RowResult) -> str:
     versions = dict.fromkeys(
         f"{name.split(',')[0]} {cell['version']}" for name, cell in cells.items() if cell["version"]
     )
-    return "; ".join([*versions, result["setup"]])
-
-
-def describe_rounds(result: RowResult) -> str:
-    rounds = max(len(cell["samples"]) for cell in result["cells"].values())
-    return f"medians of {rounds} rounds" if rounds > 1 else "one round"
+    rounds = max(len(cell["samples"]) for cell in cells.values())
+    return "; ".join([*versions, result["setup"], f"medians of {rounds} rounds." if rounds > 1 else "one round."])
 
 
 def attribute(rows: list[Row], results: Results) -> tuple[dict[Row, str], list[str]]:
     """Returns the rows' titles and a note on each run. Footnote marks link the two if there are several runs."""
-    runs = {row: f"{describe_run(results[row.title])}; {describe_rounds(results[row.title])}." for row in rows}
+    runs = {row: describe_run(results[row.title]) for row in rows}
     distinct = list(dict.fromkeys(runs.values()))
     marks = {run: f"<sup>{index}</sup>" if len(distinct) > 1 else "" for index, run in enumerate(distinct, 1)}
     titles = {row: f"{row.title} {marks[run]}".strip() for row, run in runs.items()}

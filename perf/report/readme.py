@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 
 from catalogue import TABLES
-from markdown import cell_text, describe_rounds, describe_run, grid, wrap
+from markdown import cell_text, describe_run, grid, wrap
 from results import Cell, Results
 
 
@@ -70,5 +70,5 @@ def table(results: Results) -> list[str]:
     measured = {row.section: results[row.title] for each in TABLES for row in each.rows[::-1] if row.title in results}
     shown = {figure: measured[figure.section] for figure in FIGURES if figure.section in measured}
     lines = [line(figure, result["cells"]) for figure, result in shown.items()]
-    notes = dict.fromkeys(f"{describe_run(result)}; {describe_rounds(result)}." for result in shown.values())
+    notes = dict.fromkeys(map(describe_run, shown.values()))
     return [grid([["Measure", "Who syncs", "goatQ", "Kafka"], *lines]), *map(wrap, notes)]

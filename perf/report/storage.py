@@ -18,7 +18,7 @@ from confluent_kafka.admin import OffsetSpec
 
 import disks
 from launcher import Node, Process
-from loads import Loads
+from loads import CONNECTIONS, Loads
 from processes import IdleMeter, cpu_seconds, jit_seconds, resident_mib, thread_seconds
 from producers import RECORD_BYTES, java_command
 from results import IDLE, Sample
@@ -27,7 +27,6 @@ from servers import Broker, Goatq
 HEADLINE_SECONDS = 20
 FULL_SPEED_SECONDS = 10
 RECORDS_PER_GIB = (1 << 30) // RECORD_BYTES
-CONNECTIONS = 16
 
 
 class Meter:
