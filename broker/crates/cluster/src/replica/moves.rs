@@ -231,6 +231,7 @@ impl Mover {
 
     async fn copy(self: &Arc<Self>, moving: &Arc<Move>) -> Result<bool, MoveError> {
         let mut unsynced = 0;
+        let mut previous_sync = usize::MAX;
         loop {
             if !self.directories.is_move_requested(&moving.name, moving.to) {
                 return Ok(false);
@@ -271,10 +272,10 @@ impl Mover {
             if may_switch || unsynced > SYNC_AFTER {
                 let copy = moving.future.log().clone();
                 self.offload.run(move || copy.checkpoint(now_ms)).await?;
-                unsynced = 0;
-            }
-            if may_switch && self.finish(moving).await? {
-                return Ok(true);
+                if may_switch && rule::is_last_sync(unsynced, previous_sync) && self.finish(moving).await? {
+                    return Ok(true);
+                }
+                previous_sync = std::mem::take(&mut unsynced);
             }
         }
     }

@@ -47,6 +47,12 @@ pub(super) fn may_switch(step: Step, bytes: usize, copy_end: i64, log_end: i64) 
     }
 }
 
+/// Returns whether the switch follows a sync of `bytes`. It blocks appends to copy what has arrived during that sync,
+/// so the copy goes on while its syncs shrink. Under load, they may never become small.
+pub(super) fn is_last_sync(bytes: usize, previous_bytes: usize) -> bool {
+    bytes < CAUGHT_UP_BYTES || bytes >= previous_bytes
+}
+
 /// Returns the offset at which the copy diverges from the log.
 fn divergence_offset(log: &impl ReplicaLog, copy: &impl ReplicaLog) -> i64 {
     let Some(epoch) = copy.last_epoch() else { return copy.end().min(log.end()) };
@@ -154,6 +160,14 @@ mod tests {
         assert!(!may_switch(Step::Copy(4_000), CAUGHT_UP_BYTES, 5_000, 5_000));
         assert!(may_switch(Step::Complete, 0, 5_000, 5_000));
         assert!(!may_switch(Step::Truncate(5_000), 0, 5_000, 5_000));
+    }
+
+    #[test]
+    fn the_switch_waits_until_the_syncs_are_small_or_stop_shrinking() {
+        assert!(!is_last_sync(30 << 20, usize::MAX));
+        assert!(!is_last_sync(15 << 20, 30 << 20));
+        assert!(is_last_sync(15 << 20, 15 << 20));
+        assert!(is_last_sync(1_000, usize::MAX));
     }
 
     proptest! {
