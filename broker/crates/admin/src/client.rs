@@ -339,11 +339,11 @@ impl Backoff {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
 
     /// Never completes a connection.
-    struct Silent;
+    pub(crate) struct Silent;
 
     impl Connector for Silent {
         fn connect<'a>(&'a self, _: Option<&'a Broker>) -> BoxFuture<'a, io::Result<Box<dyn Connection>>> {

@@ -10,6 +10,7 @@ use goatq_protocol::message::DescribeLogDirsRequest;
 use goatq_protocol::message::describe_log_dirs::DescribableLogDirTopic;
 use goatq_protocol::message::list_offsets::LATEST_TIMESTAMP;
 
+use super::client::PROBE_TIMEOUT;
 use super::topics::Topic;
 use super::{Admin, Result, check};
 
@@ -78,9 +79,6 @@ impl Admin {
                 by_broker.entry(*broker).or_default().entry(topic.as_str()).or_default().push(*index);
             }
         }
-        for Topic { name, partitions, .. } in &mut topics {
-            partitions.retain(|it| wanted.contains(&(name.as_str(), it.partition)));
-        }
         let mut requests = Vec::new();
         for (broker, logs) in by_broker {
             let logs =
@@ -88,7 +86,7 @@ impl Admin {
             requests.push((broker, DescribeLogDirsRequest { topics: Some(logs.collect()) }));
         }
         let mut progress = SyncProgress::default();
-        for (broker, response) in self.query_each(requests, 5).await {
+        for (broker, response) in self.query_each_within(requests, 5, PROBE_TIMEOUT).await {
             let Ok(response) = response else { continue };
             check(response.error_code, None).map_err(|error| error.needing("Describe"))?;
             let lags = progress.lags.entry(broker).or_default();
@@ -97,6 +95,11 @@ impl Admin {
                     lags.insert((topic.name.to_string(), log.partition_index), log.offset_lag);
                 }
             }
+        }
+        let has_responded = |leader: i32| progress.lags.contains_key(&leader);
+        for Topic { name, partitions, .. } in &mut topics {
+            partitions
+                .retain(|it| wanted.contains(&(name.as_str(), it.partition)) && it.leader.is_some_and(has_responded));
         }
         let ends = self.list_offsets(&topics, LATEST_TIMESTAMP, false).await;
         for NeededDisks { partition, .. } in needs {
@@ -108,7 +111,14 @@ impl Admin {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
+    use tokio::time::Instant;
+
     use super::*;
+    use crate::client::tests::Silent;
+    use crate::cluster::Broker;
+    use crate::topics::Partition;
 
     /// Polls a partition that needs two disks of brokers 1 and up. `None` stands for no response.
     fn behind(targets: &mut SyncTargets, now_ms: u64, committed: i64, lags: &[Option<i64>]) -> Vec<i32> {
@@ -137,6 +147,19 @@ mod tests {
             assert_eq!(behind(&mut targets, u64::from(second) * 1_000, committed, &[Some(0), Some(9_000)]), [2]);
         }
         assert!(behind(&mut targets, 70_000, 69_000, &[Some(0), Some(0)]).is_empty());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_silent_leader_delays_a_poll_by_one_probe() {
+        let admin = Admin::new(Arc::new(Silent), "test", Duration::ZERO);
+        admin.remember_brokers(std::iter::once(Broker { id: 1, ..Default::default() }));
+        let partitions = vec![Partition { partition: 0, leader: Some(1), replicas: vec![1], isr: vec![1] }];
+        let topics = vec![Topic { name: "t".to_owned(), partitions, ..Default::default() }];
+        let needs = [NeededDisks { partition: ("t".to_owned(), 0), brokers: vec![1], needed: 1 }];
+        let started = Instant::now();
+        let progress = admin.sync_progress(topics, &needs).await.unwrap();
+        assert_eq!(started.elapsed(), PROBE_TIMEOUT);
+        assert_eq!(SyncTargets::default().behind(&needs, progress, Duration::ZERO), BTreeSet::from([1]));
     }
 
     #[test]
