@@ -81,6 +81,11 @@ async fn respond(cx: &RequestContext, body: Bytes, records: &mut Bytes) -> Resul
         BackupCall::PreviewAccess(settings) => {
             MirrorResponse::new(&Ok(settings::missing(node, settings, 0).0.access_changes()))
         }
+        BackupCall::PreviewWarnings { settings, topics } => {
+            let image = node.image();
+            let created = topics.iter().filter(|name| image.topics.by_name(name).is_some());
+            MirrorResponse::new(&Ok(settings::missing(node, settings, created.count()).1))
+        }
         BackupCall::Begin(restore) => MirrorResponse::new(&Box::pin(begin(cx, &restore)).await),
         BackupCall::Append(append) => MirrorResponse::new(&mirrors.append_restored(append, &request.records).await),
         BackupCall::Finish { name, topics, settings, skips_schema_ids } => {

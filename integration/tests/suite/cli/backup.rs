@@ -260,7 +260,9 @@ fn a_secured_cluster_returns_with_its_users_acls_and_quotas() {
     let new_root = new.login("root", "secret");
     new_root.pipe("user create moved --password-file -", "new");
     new.login("moved", "new").fails(&format!("backup restore {at}"), 4, "Alter permission");
-    assert!(new_root.ok(&format!("backup restore {at}")).contains("moved: kept this cluster's"));
+    for flag in [" --dry-run", ""] {
+        new_root.shows(&format!("backup restore {at}{flag}"), "moved: kept this cluster's");
+    }
     assert_eq!(records(&new.login("app", "old"), "a"), "0:v,");
     new.login("moved", "new").ok("topic list");
     for list in ["acl list", "quota list"] {

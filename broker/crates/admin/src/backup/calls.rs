@@ -63,7 +63,7 @@ impl Admin {
     }
 }
 
-/// Returns whether the broker runs release 0.2, which lacks the call.
+/// Returns whether the broker runs an older release, which lacks the call.
 pub(super) fn is_unknown_call(error: &AdminError) -> bool {
     error.code == Some(ErrorCode::InvalidRequest)
 }

@@ -130,6 +130,7 @@ impl Admin {
         if options.dry_run {
             restored.warnings.splice(..0, plan.warnings(planned_ms));
             restored.warnings.extend(expiries.extend(&mut access.settings, plan, planned_ms));
+            restored.warnings.extend(self.preview_warnings(access.settings, &restored.topics).await?);
             return Ok(restored);
         }
         let topics = plan.topics().zip(begun.topic_ids);

@@ -22,7 +22,9 @@ pub(super) fn check(cx: &RequestContext, call: &BackupCall) -> Result<(), WireEr
             topics.iter().try_for_each(|(id, _)| check_write(cx, *id))?;
             check_settings(cx, settings)
         }
-        BackupCall::PreviewAccess(settings) => check_settings(cx, settings),
+        BackupCall::PreviewAccess(settings) | BackupCall::PreviewWarnings { settings, .. } => {
+            check_settings(cx, settings)
+        }
         // `holds::replica` checks Read on the topic.
         BackupCall::ReadHeld(_) | BackupCall::LastCompaction { .. } | BackupCall::TombstoneRetention { .. } => Ok(()),
         BackupCall::PauseCompaction

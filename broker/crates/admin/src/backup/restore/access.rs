@@ -75,6 +75,15 @@ impl Admin {
         Ok(Access { settings, changes, warning })
     }
 
+    /// Returns what a restore of these topics would leave out of the settings, or change. Release 0.6 cannot tell.
+    pub(super) async fn preview_warnings(&self, settings: Settings, topics: &[String]) -> Result<Vec<String>> {
+        let call = BackupCall::PreviewWarnings { settings, topics: topics.iter().cloned().collect() };
+        match self.backup_call_any(&call).await {
+            Err(error) if is_unknown_call(&error) => Ok(Vec::new()),
+            warnings => warnings,
+        }
+    }
+
     /// Warns of the access keys that the cluster lacks and would not create.
     async fn check_keys(&self, settings: &Settings, changes: &[String]) -> Result<Option<String>> {
         let created: BTreeSet<_> = changes.iter().filter_map(|change| change.strip_prefix(CREATE_KEY)).collect();
