@@ -33,6 +33,17 @@ pub(crate) fn end_offsets(partitions: &[PartitionReport]) -> EndOffsets {
     ends
 }
 
+/// Counts the partitions without a report, given how many each topic should have. The current metadata cannot tell,
+/// because the mirror may have created a partition while the reports were on their way.
+fn count_absent(mut expected: BTreeMap<&str, usize>, reports: &[PartitionReport]) -> i64 {
+    for report in reports {
+        if let Some(count) = expected.get_mut(&*report.status.topic) {
+            *count = count.saturating_sub(1);
+        }
+    }
+    i64::try_from(expected.values().sum::<usize>()).unwrap_or(i64::MAX)
+}
+
 /// Returns what the metadata says about a partition.
 fn unreported(topic: &MirrorTopicRecord, partition: i32) -> PartitionReport {
     let (state, message) = match topic.stop_reason(partition) {
@@ -111,7 +122,7 @@ impl Mirrors {
             source: mirror.source.to_string(),
             source_cluster_id: mirror.source_cluster_id.to_string(),
             state: if mirror.promoted { MirrorState::Promoted } else { MirrorState::Mirroring },
-            lag: report.lag().saturating_add(self.absent_partitions(mirror)),
+            lag: report.lag().saturating_add(self.absent_partitions(mirror, &report.partitions)),
             problems: report.problems,
             notes: report.notes,
             selection: MirrorSelection {
@@ -124,23 +135,18 @@ impl Mirrors {
         }
     }
 
-    /// Counts the source's partitions that the mirror has yet to create, as far as this broker knows.
-    fn absent_partitions(&self, mirror: &MirrorRecord) -> i64 {
+    /// Counts the source's partitions that the mirror should follow and `reports` lack, as far as this broker knows.
+    fn absent_partitions(&self, mirror: &MirrorRecord, reports: &[PartitionReport]) -> i64 {
         let Ok(link) = self.link(mirror.id) else { return i64::from(!mirror.promoted) };
         let Some(source) = link.metadata.borrow().clone() else { return 1 };
         let image = self.applied.image();
         let known: BTreeMap<_, _> =
             image.topics.mirrors().topics_of(mirror.id).map(|topic| (&topic.name, topic)).collect();
-        let absent = source.topics.iter().map(|(name, topic)| match known.get(name) {
-            Some(known) if known.promoted => 0,
-            Some(known) => {
-                let local = image.topics.by_id(&known.topic_id).map_or(0, |local| local.partitions.len());
-                topic.partitions.len().saturating_sub(local)
-            }
-            None if link.selects(name) && !topic.is_internal => topic.partitions.len(),
-            None => 0,
+        let followed = source.topics.iter().filter(|(name, topic)| match known.get(name) {
+            Some(known) => !known.promoted,
+            None => link.selects(name) && !topic.is_internal,
         });
-        i64::try_from(absent.sum::<usize>()).unwrap_or(i64::MAX)
+        count_absent(followed.map(|(name, topic)| (&**name, topic.partitions.len())).collect(), reports)
     }
 
     /// Describes the partitions that this broker leads.
@@ -202,5 +208,23 @@ impl Mirrors {
             }));
         }
         BrokerReport { partitions, problems: shortened(problems.into_iter().collect()), notes, bytes: 0 }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_partition_counts_as_behind_until_a_report_has_it() {
+        let absent = |topics: &[&str]| {
+            let statuses = topics.iter().map(|topic| PartitionStatus { topic: (*topic).into(), ..Default::default() });
+            let reports = Vec::from_iter(statuses.map(|status| PartitionReport { status, ..Default::default() }));
+            count_absent(BTreeMap::from([("a", 2), ("b", 1)]), &reports)
+        };
+        assert_eq!(absent(&[]), 3);
+        assert_eq!(absent(&["a", "b"]), 1);
+        assert_eq!(absent(&["a", "a", "a", "deleted"]), 1);
+        assert_eq!(absent(&["a", "a", "b"]), 0);
     }
 }
