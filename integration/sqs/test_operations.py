@@ -115,8 +115,11 @@ def test_a_restored_queue_continues(cluster: Cluster, original: Original, folder
     location, left_out = str(folder / "backups"), Queue.create(original.queue.node)
     cluster.goatq("backup", "create", location, f"--topics={original.topics}")
     with sqs_cluster(folder, {}, 1) as restored:
-        warnings = restored.goatq("backup", "restore", location)["warnings"]
-        assert any(f"left out queue {left_out.name}" in warning for warning in warnings)
+        for flags in [["--dry-run"], []]:
+            warnings = restored.goatq("backup", "restore", location, *flags)["warnings"]
+            queues = {word.rstrip(",") for each in warnings if "left out queue" in each for word in each.split()}
+            assert left_out.name in queues
+            assert queues.isdisjoint(original.topics.split(","))
         names = {each["name"] for each in restored.goatq("queue", "list")}
         assert names == set(original.topics.split(","))
         assert_continues(original, restored.nodes[1])

@@ -79,24 +79,28 @@ async fn respond(cx: &RequestContext, body: Bytes, records: &mut Bytes) -> Resul
         }
         BackupCall::Record(record) => MirrorResponse::new(&Ok(node.submit(record).await?)),
         BackupCall::PreviewAccess(settings) => {
-            MirrorResponse::new(&Ok(settings::missing(node, settings, 0).0.access_changes()))
+            MirrorResponse::new(&Ok(settings::missing(node, settings, &BTreeSet::new()).0.access_changes()))
         }
         BackupCall::PreviewWarnings { settings, topics } => {
-            let image = node.image();
-            let created = topics.iter().filter(|name| image.topics.by_name(name).is_some());
-            MirrorResponse::new(&Ok(settings::missing(node, settings, created.count()).1))
+            MirrorResponse::new(&Ok(settings::missing(node, settings, &topics).1))
         }
         BackupCall::Begin(restore) => MirrorResponse::new(&Box::pin(begin(cx, &restore)).await),
         BackupCall::Append(append) => MirrorResponse::new(&mirrors.append_restored(append, &request.records).await),
         BackupCall::Finish { name, topics, settings, skips_schema_ids } => {
             let details = format!("configs={} acls={}", settings.configs.len(), settings.acls.len());
-            let warnings = Box::pin(settings::import(cx, settings, topics.len())).await?;
+            let restored = topic_names(node, topics.iter().map(|(id, _)| id));
+            let warnings = Box::pin(settings::import(cx, settings, &restored)).await?;
             cx.log_change("restored settings", &name, details);
             Box::pin(mirrors.finish_restore(&name, topics, skips_schema_ids)).await?;
             Box::pin(node.schemas.await_skipped_ids()).await;
             MirrorResponse::new(&Ok(warnings))
         }
     })
+}
+
+fn topic_names<'a>(node: &Node, ids: impl Iterator<Item = &'a Uuid>) -> BTreeSet<String> {
+    let image = node.image();
+    ids.filter_map(|id| image.topics.by_id(id)).map(|topic| topic.name.to_string()).collect()
 }
 
 async fn begin(cx: &RequestContext, restore: &BeginRestore) -> Result<Begun, MirrorError> {

@@ -62,7 +62,8 @@ pub enum BackupCall {
     Record(RecordBackup),
     /// Returns the [`Settings::access_changes`] that [`Self::Finish`] would make.
     PreviewAccess(Settings),
-    /// Returns the warnings that [`Self::Finish`] would have about the settings, after a restore of these topics.
+    /// Returns the warnings that [`Self::Finish`] would have about the settings, after a restore of these topics. It
+    /// does not ask the controller, which may still refuse a setting.
     PreviewWarnings { settings: Settings, topics: BTreeSet<String> },
     /// Creates read-only topics. Returns [`super::restore::Begun`].
     Begin(BeginRestore),

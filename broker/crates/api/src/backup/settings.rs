@@ -1,5 +1,7 @@
 //! Exports and imports users, quotas, ACLs, and the configs of groups and the cluster. An import overwrites nothing.
 
+use std::collections::BTreeSet;
+
 use goatq_auth::access_keys::AccessKey;
 use goatq_config::queue::{DEAD_LETTER_TOPIC, registry};
 use goatq_config::table::is_site_key;
@@ -42,9 +44,12 @@ pub(super) fn export(node: &Node) -> Settings {
     }
 }
 
-/// Returns the settings that the cluster lacks, and a warning for everything else that differs.
-pub(super) fn missing(node: &Node, mut settings: Settings, restored_topics: usize) -> (Settings, Vec<String>) {
+/// Returns the settings that the cluster lacks, and a warning for everything else that differs. In a dry run, the
+/// `restored` topics need not exist.
+pub(super) fn missing(node: &Node, mut settings: Settings, restored: &BTreeSet<String>) -> (Settings, Vec<String>) {
     let image = node.image();
+    let has_other_topics = image.topics.iter().any(|it| !is_internal(&it.name) && !restored.contains(&*it.name));
+    let has_topic = |name: &str| restored.contains(name) || image.topics.by_name(name).is_some();
     let (mut warnings, mut resources) = (Vec::new(), Vec::new());
     for (resource, mut values) in settings.configs.into_iter().filter(|(resource, _)| is_portable(resource)) {
         // Backups of release 0.4 and earlier have them.
@@ -70,8 +75,13 @@ pub(super) fn missing(node: &Node, mut settings: Settings, restored_topics: usiz
             warnings.push(format!("{}: not restored: this cluster's nodes log in with it", label(&resource)));
             continue;
         }
-        if is_cluster && image.topics.iter().filter(|topic| !is_internal(&topic.name)).count() > restored_topics {
+        if is_cluster && has_other_topics {
             warnings.push(format!("left out the cluster-wide configs, which would affect other topics: {values:?}"));
+            continue;
+        }
+        let is_queue = registry::topics(&values).next().is_some();
+        if is_queue && !registry::topics(&values).any(has_topic) {
+            warnings.push(format!("left out queue {:.249}, which has no topic here", resource.name));
             continue;
         }
         resources.push((resource, values));
@@ -92,16 +102,10 @@ pub(super) fn missing(node: &Node, mut settings: Settings, restored_topics: usiz
 pub(super) async fn import(
     cx: &RequestContext,
     settings: Settings,
-    restored_topics: usize,
+    restored: &BTreeSet<String>,
 ) -> Result<Vec<String>, MirrorError> {
-    let (mut settings, mut warnings) = missing(&cx.node, settings, restored_topics);
+    let (settings, mut warnings) = missing(&cx.node, settings, restored);
     let image = cx.node.image();
-    settings.configs.retain(|(resource, values)| {
-        let topics: Vec<_> = registry::topics(values).collect();
-        let is_stranded = !topics.is_empty() && topics.iter().all(|topic| image.topics.by_name(topic).is_none());
-        warnings.extend(is_stranded.then(|| format!("left out queue {:.249}, which has no topic here", resource.name)));
-        !is_stranded
-    });
     let set = |(key, value): (&String, &String)| ConfigChange {
         key: key.as_str().into(),
         operation: ConfigOperation::Set,
