@@ -160,12 +160,12 @@ require_kerberos() {
 }
 
 # Installs the Python project of integration/pyproject.toml, unless its pins are unchanged. Sets `venv`, and the
-# variables with which Python finds the launcher.
+# variables with which Python finds the suites and the launcher.
 require_python_project() {
   require python3 flock:util-linux
   python3 -c 'import tomllib' 2>/dev/null || fail "Python 3.11 or later is required, found $(python3 --version)"
   venv=$HOME/.cache/goatq-ci/python
-  export PYTHONPATH=$PWD/integration PYTHONDONTWRITEBYTECODE=1
+  export PYTHONPATH=$PWD/integration/suites:$PWD/integration/support PYTHONDONTWRITEBYTECODE=1
   mkdir -p "$venv"
   local lock pins name packages
   exec {lock}>"$venv/lock"

@@ -1,4 +1,4 @@
-"""Copies a backlog from Kafka with a mirror and with MirrorMaker 2, through integration/migration/Targets.java."""
+"""Copies a backlog from Kafka with a mirror and with MirrorMaker 2, through the migration suite's Targets.java."""
 
 import os
 from pathlib import Path

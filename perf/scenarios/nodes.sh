@@ -18,7 +18,7 @@ prompt_retention=(log.retention.bytes=33554432 log.segment.bytes=33554432 log.re
 
 ask() { # request...; puts the launcher's response in the array `response`
   if [ -z "$launcher" ]; then
-    coproc { GOATQ=$GOATQ exec "$here/integration/launcher/run" "$DATA"; }
+    coproc { GOATQ=$GOATQ exec "$here/integration/support/launcher/run" "$DATA"; }
     launcher=$!
     exec {requests}>&"${COPROC[1]}" {responses}<&"${COPROC[0]}"
   fi

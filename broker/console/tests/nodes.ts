@@ -1,4 +1,4 @@
-// Gets nodes from integration/launcher, and calls their HTTP ports.
+// Gets nodes from integration/support/launcher, and calls their HTTP ports.
 import assert from "node:assert/strict";
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -15,7 +15,7 @@ export const GOATQ = resolve(process.env.INIT_CWD ?? ".", process.env.GOATQ ?? r
 export const PASSWORD = "pass:wörd 1";
 export const scratch = mkdtempSync(join(tmpdir(), "goatq-"));
 
-const launcher = spawn(resolve("../../integration/launcher/run"), [scratch], {
+const launcher = spawn(resolve("../../integration/support/launcher/run"), [scratch], {
   cwd: scratch,
   env: { PATH: process.env.PATH, GOATQ },
   stdio: ["pipe", "pipe", "inherit"],

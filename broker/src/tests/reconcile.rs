@@ -1,5 +1,5 @@
-//! Transitions that a running cluster does not produce on demand. `integration/tests/suite/data_safety` covers the
-//! others.
+//! Transitions that a running cluster does not produce on demand. `integration/rust/nodes/tests/suite/data_safety`
+//! covers the others.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! Replays request sequences that `integration/schemas/oracle/record_sequences.py` recorded from Confluent's registry.
+//! Replays request sequences that `integration/suites/schemas/oracle/record_sequences.py` recorded from Confluent's
+//! registry.
 
 use std::io::{BufRead, BufReader};
 
