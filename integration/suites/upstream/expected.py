@@ -1,5 +1,6 @@
 """Reads expected_failures.toml, and compares the runs with it."""
 
+import re
 import tomllib
 from collections import Counter
 from dataclasses import dataclass
@@ -17,6 +18,8 @@ class Entry:
     name: str
     category: str
     is_run: bool
+    # The pattern of the one failure that a test may have by chance.
+    error: str | None
 
     def covers(self, name: str) -> bool:
         """An entry names a class, a test or one run."""
@@ -29,7 +32,7 @@ class Expected:
         assert set(groups) <= set(CATEGORIES), f"the categories are {CATEGORIES}"
         assert all(group["reason"] for category in groups.values() for group in category)
         self.entries = [
-            Entry(name, category, group.get("run", True))
+            Entry(name, category, group.get("run", True), group.get("error"))
             for category in groups
             for group in groups[category]
             for name in group["tests"]
@@ -52,6 +55,8 @@ class Expected:
 
     def is_surprise(self, run: Run) -> bool:
         if entry := self.entry(run.name):
+            if entry.error:
+                return run.outcome != "passed" and not re.search(entry.error, run.error)
             # JUnit starts all runs of a test, also one that the list leaves out.
             return entry.is_run and run.outcome != "failed"
         return run.outcome not in ("passed", "skipped")
