@@ -23,6 +23,8 @@ use parking_lot::Mutex;
 
 /// How much longer than its fault a run may keep a volume frozen.
 const THAW_MARGIN: Duration = Duration::from_secs(300);
+/// The exit status if no row has failed, but this machine could not run one.
+const SKIPPED: u8 = 77;
 
 /// Inject faults into real broker processes.
 #[derive(Parser)]
@@ -156,25 +158,29 @@ fn main() -> anyhow::Result<ExitCode> {
             catalog::all().iter().for_each(|fault| println!("lasting {}", fault.name));
             true
         }
-        Task::Run(args) => run(&args)?,
+        Task::Run(args) => return run(&args),
         Task::Lasting(args) => run_lasting(&args)?,
         Task::LastingInside(args) => run_lasting_inside(&args)?,
         Task::Gaps(args) => {
             let status = isolated_command()?.arg("gaps-inside").args(std::env::args_os().skip(2)).status()?;
             status.success() && print_summary(&args.book)?
         }
-        Task::Inside(args) => run_row(&args)?,
+        Task::Inside(args) => return run_row(&args),
         Task::GapsInside(args) => gaps(&args)?,
     };
-    Ok(if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    Ok(exit_code(passed))
+}
+
+fn exit_code(passed: bool) -> ExitCode {
+    if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 /// Runs one row, and prints its line of the table.
-fn run_row(args: &RowArgs) -> anyhow::Result<bool> {
+fn run_row(args: &RowArgs) -> anyhow::Result<ExitCode> {
     let row = find_row(args.row).with_context(|| format!("there is no row {}", args.row))?;
     if let Err(error) = (row.prerequisites)() {
         println!("| {} | {} | {} | | | | | skipped: {error:#} |", row.number, row.name, args.durability);
-        return Ok(true);
+        return Ok(SKIPPED.into());
     }
     let RowOptions { seconds, rounds, seed, kafka, folder, loud } = args.how.clone();
     let plan = Plan {
@@ -201,14 +207,14 @@ fn run_row(args: &RowArgs) -> anyhow::Result<bool> {
         gap.as_secs_f64(),
         resumed.as_secs_f64()
     );
-    Ok(violations.is_empty())
+    Ok(exit_code(violations.is_empty()))
 }
 
 /// Runs rows, each in a process of its own.
-fn run(args: &RunArgs) -> anyhow::Result<bool> {
+fn run(args: &RunArgs) -> anyhow::Result<ExitCode> {
     if let Err(error) = network::check_prerequisites() {
         println!("skipped: needs root, network namespaces, iptables ({error:#})");
-        return Ok(true);
+        return Ok(SKIPPED.into());
     }
     let rows: Vec<_> =
         if args.rows.is_empty() { ROWS.iter().map(|row| row.number).collect() } else { args.rows.clone() };
@@ -225,7 +231,7 @@ fn run(args: &RunArgs) -> anyhow::Result<bool> {
         let line = result_line(&format!("row {row}, {durability}"), &output, args.how.loud);
         let line = line.unwrap_or_else(|| format!("| {row} | ended early | {durability} | | | | | FAILED |"));
         println!("{line}");
-        Ok((row, line, output.status.success()))
+        Ok((row, line, output.status.code()))
     })?;
     lines.sort();
     println!(
@@ -235,7 +241,15 @@ fn run(args: &RunArgs) -> anyhow::Result<bool> {
     println!("|---|---|---|---|---|---|---|---|");
     lines.iter().for_each(|(_, line, _)| println!("{line}"));
     ensure!(!lines.is_empty(), "no rows");
-    Ok(lines.iter().all(|(.., passed)| *passed))
+    let mut status = ExitCode::SUCCESS;
+    for (.., code) in lines {
+        if code == Some(SKIPPED.into()) {
+            status = SKIPPED.into();
+        } else if code != Some(0) {
+            return Ok(ExitCode::FAILURE);
+        }
+    }
+    Ok(status)
 }
 
 /// Runs `task` for each item on `jobs` threads, and returns the results in any order.
