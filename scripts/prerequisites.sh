@@ -15,22 +15,6 @@ cannot_run() {
 # Prints the tag that a release of this tree would have.
 release_tag() { sed -n 's/^version = "\(.*\)"/v\1/p' Cargo.toml; }
 
-# run_step NAME: runs the function step_NAME, and sets step_status and step_seconds.
-# shellcheck disable=SC2034
-run_step() {
-  local started=$SECONDS
-  printf '\n== %s\n' "$1"
-  # Bash ignores `set -e` in a command whose status is tested, so the status is read afterwards.
-  set +e
-  (
-    set -e
-    "step_$1"
-  )
-  step_status=$?
-  set -e
-  step_seconds=$((SECONDS - started))
-}
-
 has() { command -v "$1" >/dev/null; }
 
 # version_at_least FOUND MINIMUM
@@ -50,8 +34,10 @@ install_packages() {
   has apt-get || fail "install your system's equivalents of these Debian packages: $*"
   [ "$EUID" = 0 ] || fail "packages are missing; run: sudo apt-get install $*"
   echo "$0: installing $*" >&2
-  apt-get -qq update >&2
-  DEBIAN_FRONTEND=noninteractive apt-get -qq install -y --no-install-recommends "$@" >/dev/null </dev/null
+  # Steps that run side by side take turns.
+  local apt=(flock --close /var/lib/apt apt-get -qq)
+  "${apt[@]}" update >&2
+  DEBIAN_FRONTEND=noninteractive "${apt[@]}" install -y --no-install-recommends "$@" >/dev/null </dev/null
 }
 
 # require COMMAND[:DEBIAN_PACKAGE]...: installs or names the packages of all missing commands.
@@ -159,11 +145,16 @@ require_kerberos() {
   [ -n "$(find /usr/lib* -maxdepth 3 -name 'libgssapiv2.so*')" ] || install_packages libsasl2-modules-gssapi-mit
 }
 
+require_python() {
+  require python3
+  python3 -c 'import tomllib' 2>/dev/null || fail "Python 3.11 or later is required, found $(python3 --version)"
+}
+
 # Installs the Python project of integration/pyproject.toml, unless its pins are unchanged. Sets `venv`, and the
 # variables with which Python finds the suites and the launcher.
 require_python_project() {
-  require python3 flock:util-linux
-  python3 -c 'import tomllib' 2>/dev/null || fail "Python 3.11 or later is required, found $(python3 --version)"
+  require_python
+  require flock:util-linux
   venv=$HOME/.cache/goatq-ci/python
   export PYTHONPATH=$PWD/integration/suites:$PWD/integration/support PYTHONDONTWRITEBYTECODE=1
   mkdir -p "$venv"

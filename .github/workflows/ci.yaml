@@ -35,4 +35,4 @@ jobs:
       - name: Keep only dependencies for the cache
         run: |
           cargo clean --workspace
-          rm -rf target/doc target/package
+          rm -rf target/checks target/package

@@ -1,6 +1,6 @@
 """A job of 12 minutes runs once, although its leader is killed. The clients have their default timeouts.
 
-CI leaves this out: `integration/run queues -o python_files=long_job.py`.
+Only the release tier runs this: `.ci/run long_job`.
 """
 
 import time

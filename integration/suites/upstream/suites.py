@@ -9,7 +9,7 @@ import pytest
 from upstream.expected import Expected
 from upstream.runner import Runner
 
-# The tests that CI runs. They are short, and wait for conditions instead of racing against timers.
+# The tests of the full tier. They are short, and wait for conditions instead of racing against timers.
 QUICK = r"""
     \.(?:
         AuthorizerIntegrationTest\.test(?:AuthorizationWith|ProduceWith)\w*

@@ -1,7 +1,7 @@
 //! Replays what Confluent's registry said about generated pairs of schemas.
 //!
-//! `integration/suites/schemas/oracle/record_pairs.py` writes the files. `RECORDED_PAIRS=FILE` replays another file in place of
-//! the committed one, and `SHOW=N` shows that many differences.
+//! `integration/suites/schemas/oracle/record_pairs.py` writes the files. `RECORDED_PAIRS=FILE` replays another file in
+//! place of the committed one, and `SHOW=N` shows that many differences.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader};

@@ -32,7 +32,7 @@ const MAX_CONTROL_IMAGES: usize = 10;
 
 fn main() -> ExitCode {
     let test = PrivilegedTest {
-        name: "crash_images",
+        name: "as_root::crash_images",
         needs: "root, loop devices and xfsprogs",
         length_var: "GOATQ_IMAGES",
         check_prerequisites,

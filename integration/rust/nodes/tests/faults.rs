@@ -20,7 +20,7 @@ const LASTING: [&str; 3] = ["controller-in-drop-active", "broker-in-reject-other
 
 fn main() -> ExitCode {
     let test = PrivilegedTest {
-        name: "faults",
+        name: "as_root::faults",
         needs: "root, network namespaces, iptables, loop devices and xfsprogs",
         length_var: "GOATQ_FAULTS",
         check_prerequisites: || network::check_prerequisites().and_then(|()| volume::check_prerequisites()),

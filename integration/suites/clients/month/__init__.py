@@ -1,1 +1,1 @@
-"""Loads that show what nodes of 1 GiB hold. They need root, and CI does not run them."""
+"""Loads that show what nodes of 1 GiB hold. They need root."""
