@@ -77,6 +77,7 @@ mod stale_controller;
 mod start;
 mod status;
 pub mod voters;
+mod workarounds;
 mod writer;
 
 pub use activity::{CommitTotals, QuorumActivity};
@@ -504,6 +505,7 @@ impl Controller {
             Ok(match request {
                 QuorumRequest::Call(call) => QuorumResponse::Call(self.handle_call(call).await),
                 _ if self.divergence().is_some() || !self.limits().admit(&request) => return Err(SubmitError::Stopped),
+                _ if workarounds::commits_past_its_term(&request) => return Err(SubmitError::Stopped),
                 QuorumRequest::Append(request) => {
                     self.record_leader_contact(Some(request.vote.leader_id().voted_for));
                     let committed = request.leader_commit;
@@ -525,8 +527,7 @@ impl Controller {
                     QuorumResponse::Vote(raft.pre_vote(request).await.map_err(|_| SubmitError::Stopped)?)
                 }
                 QuorumRequest::Snapshot { vote, meta, data } => {
-                    let snapshot = openraft::Snapshot { meta, snapshot: data };
-                    QuorumResponse::Snapshot(raft.install_full_snapshot(vote, snapshot).await.map_err(stopped)?)
+                    QuorumResponse::Snapshot(self.install_snapshot(vote, meta, data).await?)
                 }
                 QuorumRequest::TransferLeader(request) => {
                     QuorumResponse::TransferLeader(raft.handle_transfer_leader(request).await.map_err(stopped)?)

@@ -369,7 +369,11 @@ impl RaftNetworkV2<MetadataRaft> for Peer {
         // A pre-vote binds nobody, so its term is not limited. A node that lost its vote raises its term this way.
         self.check_campaign(&VoteRequest::new(Vote::new(u64::MAX, rpc.vote.leader_id.voted_for), rpc.last_log_id))?;
         match self.call(QuorumRequest::PreVote(rpc), option.hard_ttl()).await {
-            Ok(QuorumResponse::Vote(response)) => Ok(response),
+            Ok(QuorumResponse::Vote(mut response)) => {
+                // Openraft takes the committed form of this node's own vote for a newer one, and abandons the round.
+                response.vote.committed = false;
+                Ok(response)
+            }
             Ok(_) => Err(unexpected_response().into()),
             Err(error) => Err(unreachable(&error).into()),
         }

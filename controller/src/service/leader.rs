@@ -82,7 +82,7 @@ impl Controller {
         let Some(next) = active.max_by_key(|id| status.replicated.get(id)) else { return };
         let (Ok(next), mut metrics) = (u64::try_from(*next), self.running.raft.server_metrics()) else { return };
         let local_id = *self.running.raft.node_id();
-        if self.running.raft.trigger().transfer_leader(next).await.is_err() {
+        if self.transfer_leadership(next).await.is_err() {
             return;
         }
         let handed_over = async {

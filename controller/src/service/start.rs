@@ -25,6 +25,7 @@ use super::{
     formation::JoinState,
     open::{Opened, Source, open_storage},
     repair::{RepairStatus, Repairs},
+    workarounds::REPLACEMENT_TIMEOUTS,
     writer::{Rules, Writer},
 };
 use crate::{
@@ -204,6 +205,7 @@ fn spawn_quorum_tasks(controller: &Controller, config: &ClusterConfig) {
     }
     if config.timing != QuorumTiming::ALONE {
         controller.watch_disconnects();
+        spawn_until_stopped(controller, controller.clone().pause_ticks_while_blocked());
         tokio::spawn(controller.clone().send_leader_heartbeats(config.timing.heartbeat));
         tokio::spawn(controller.clone().suppress_elections_of_replaced_disk());
         tokio::spawn(controller.clone().complete_interrupted_changes());
@@ -212,7 +214,7 @@ fn spawn_quorum_tasks(controller: &Controller, config: &ClusterConfig) {
     }
 }
 
-fn spawn_until_stopped(controller: &Controller, task: impl Future<Output = ()> + Send + 'static) {
+pub(super) fn spawn_until_stopped(controller: &Controller, task: impl Future<Output = ()> + Send + 'static) {
     let mut stop = controller.running.stop.subscribe();
     tokio::spawn(async move {
         tokio::select! {
@@ -309,9 +311,8 @@ fn raft_config(config: &ClusterConfig) -> Result<Config, StartError> {
         // `send_leader_heartbeats` sends them more often.
         heartbeat_interval: millis(timing.heartbeat).max(election_timeout / 10 * 9),
         enable_heartbeat: timing == QuorumTiming::ALONE,
-        // A leader without a majority falls silent, so that the voters that it still reaches may elect another. That
-        // takes them a lease and an election timeout, up to four times the setting.
-        quorum_loss_probe_interval: Some(election_timeout.saturating_mul(6)),
+        // A leader without a majority falls silent, so that the voters that it still reaches may elect another.
+        quorum_loss_probe_interval: Some(election_timeout.saturating_mul(REPLACEMENT_TIMEOUTS.into())),
         election_timeout_min: election_timeout,
         election_timeout_max: election_timeout.saturating_mul(2),
         enable_pre_vote: Some(true),

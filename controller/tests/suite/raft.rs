@@ -11,3 +11,4 @@ mod service;
 mod silence;
 mod support;
 mod voters;
+mod workarounds;
