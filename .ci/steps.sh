@@ -33,9 +33,14 @@ build_optimized() {
   "${GOATQ:-$results/goatq}" version
 }
 
-# The shared debug build lacks Kerberos. Without GOATQ, integration/run makes one that has it.
+# Without GOATQ, integration/run makes a debug build with Kerberos.
 with_kerberos() {
-  [ "$GOATQ" != "$target/debug/goatq" ] || unset GOATQ
+  local libraries
+  libraries=$(ldd "$GOATQ")
+  if [[ $libraries != *libgssapi* ]]; then
+    echo "$GOATQ lacks the gssapi feature, so this step tests a debug build that has it"
+    unset GOATQ
+  fi
   "$@"
 }
 

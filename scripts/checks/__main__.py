@@ -27,10 +27,10 @@ def parse_arguments() -> argparse.Namespace:
     return parser.parse_intermixed_args()
 
 
-def resolve_names(table: Table, options: argparse.Namespace) -> list[str]:
-    if not options.release_names:
-        return options.names or (["ci", "fuzz"] if os.environ.get("FUZZ_SECONDS") else ["ci"])
-    return [f"release_{name}" if f"release_{name}" in table.rows else name for name in options.names] or ["release"]
+def default_names(options: argparse.Namespace) -> list[str]:
+    if options.release_names:
+        return ["release"]
+    return ["ci", "fuzz"] if os.environ.get("FUZZ_SECONDS") else ["ci"]
 
 
 def left_out(table: Table, steps: list[Check], options: argparse.Namespace) -> set[str]:
@@ -48,10 +48,10 @@ def left_out(table: Table, steps: list[Check], options: argparse.Namespace) -> s
 
 def main() -> int:
     options = parse_arguments()
+    names = options.names or default_names(options)
     try:
-        table = Table.read()
-        names = resolve_names(table, options)
-        steps = table.select(names, is_node_given=bool(os.environ.get("GOATQ")))
+        table = Table(is_node_given=bool(os.environ.get("GOATQ")), prefix="release_" if options.release_names else "")
+        steps = table.select(names)
         skipped = left_out(table, steps, options)
     except ValueError as error:
         sys.exit(f".ci/run: {error}")

@@ -62,7 +62,7 @@ def markdown(table: Table) -> str:
 
 
 def main() -> None:
-    table = Table.read()
+    table = Table()
     found = problems(table)
     if os.environ.get("REWRITE"):
         PAGE.write_text(GENERATED.sub(lambda _: markdown(table), PAGE.read_text()))

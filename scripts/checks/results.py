@@ -17,6 +17,8 @@ PASSED = "passed"
 FAILED = "FAILED"
 NOT_RUN = "NOT RUN"
 SLOWEST_TESTS = 20
+# These change what a suite tests, although no command names them.
+SUITE_VARIABLES = ("GOATQ", "KAFKA_VERSION", "PYTEST_ADDOPTS", "REAL_TIME")
 # CI may keep only the end of the output, so the summary repeats this much of the failed steps' output.
 REPEATED_CHARACTERS = 12_000
 
@@ -57,7 +59,7 @@ class Results:
     def inputs(self, step: Check) -> list[str]:
         """What a result holds for: the source, the node, and the variables in the step's command."""
         inputs = [self.source, step.node]
-        for name in ["GOATQ", *re.findall(r"\$\{([A-Z0-9_]+)", step.command)]:
+        for name in [*SUITE_VARIABLES, *re.findall(r"\$\{([A-Z0-9_]+)", step.command)]:
             value = os.environ.get(name, "")
             inputs.append(f"{name}={value} {os.path.getmtime(value)}" if os.path.isfile(value) else f"{name}={value}")
         return inputs

@@ -40,17 +40,18 @@ class Check:
 
 
 class Table:
-    def __init__(self, text: str) -> None:
-        self.rows = {name: Check(name, **row) for name, row in tomllib.loads(text).items()}
+    def __init__(self, is_node_given: bool = False, prefix: str = "") -> None:
+        """With a prefix, a name stands for the row with that prefix, if there is one."""
+        self.prefix = prefix
+        rows = tomllib.loads((ROOT / ".ci/checks.toml").read_text())
+        self.rows = {name: Check(name, **row) for name, row in rows.items()}
+        if is_node_given:
+            self.rows = {name: replace(row, node="") for name, row in self.rows.items()}
         self.steps: dict[str, Check] = {}
         for row in self.rows.values():
             if unknown := set(row.prerequisites()) - self.steps.keys():
                 raise ValueError(f"the row '{row.name}' needs {unknown}, which must come before it")
             self.steps |= {step.name: step for step in row.steps()}
-
-    @classmethod
-    def read(cls) -> "Table":
-        return cls((ROOT / ".ci/checks.toml").read_text())
 
     def named(self, name: str) -> list[Check]:
         """Returns the steps of a tier and the tiers below it, of the nightly run, or of a row; or else one step."""
@@ -58,17 +59,15 @@ class Table:
             return [step for step in self.steps.values() if TIERS.index(step.tier) <= TIERS.index(name)]
         if name == "nightly":
             return [step for step in self.steps.values() if step.nightly]
-        if row := self.rows.get(name) or self.steps.get(name):
+        if row := self.rows.get(self.prefix + name) or self.rows.get(name) or self.steps.get(name):
             return row.steps()
         raise ValueError(f"unknown step '{name}'; name {', '.join(TIERS)}, nightly or one of: {' '.join(self.rows)}")
 
-    def select(self, names: list[str], is_node_given: bool) -> list[Check]:
+    def select(self, names: list[str]) -> list[Check]:
         """Returns the named steps, each with the node that it tests in this run."""
         steps = {step.name: step for name in names for step in self.named(name)}
         for name, step in steps.items():
-            if is_node_given:
-                steps[name] = replace(step, node="")
-            elif step.node == DEBUG_BUILD and step.tier != "ci" and OPTIMIZED_BUILD in steps:
+            if step.node == DEBUG_BUILD and step.tier != "ci" and OPTIMIZED_BUILD in steps:
                 steps[name] = replace(step, node=OPTIMIZED_BUILD)
         return [*steps.values()]
 

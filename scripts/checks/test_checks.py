@@ -63,6 +63,7 @@ def test_names_select_tiers_rows_and_steps() -> None:
     assert [*run()] == ["a"]
     assert [*run("full")] == [*run("b")] == ["a", "b_1", "b_2"]
     assert [*run("--release-names b")] == ["release_b"]
+    assert run("--release-names --skip b")["release_b"] == "left out"
     assert run("full --from b_2") == {"a": "passed", "b_1": "left out", "b_2": "passed"}
     assert run("absent", status=1) == run("--from b", status=1) == run("--skip ci", status=1) == {}
 
@@ -108,6 +109,6 @@ def test_a_signal_ends_the_running_step() -> None:
     "command", ["integration/run sqs", "helm/tests/check templates", "goatq_faults run --rows 1", "simulate damage"]
 )
 def test_a_missing_row_is_found(command: str) -> None:
-    table = Table.read()
+    table = Table()
     table.steps = {name: step for name, step in table.steps.items() if f"{command} " not in f"{step.command} "}
     assert problems(table) == [f"no row of .ci/checks.toml runs `{command}`"]
