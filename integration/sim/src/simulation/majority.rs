@@ -1,6 +1,9 @@
 //! Majority runs: plain and combined runs in which topics change between `fsync` and `fsync-majority`, one disk is
 //! usually slow, and all nodes lose power while that disk lacks committed records.
 
+mod torn;
+
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,6 +20,7 @@ use crate::invariants::NodeView;
 use crate::invariants::coordinators::TOPICS as COORDINATOR_TOPICS;
 use crate::invariants::majority::MajorityHasSynced;
 use crate::machine::{CrashKind, Machine};
+use torn::WrittenLogs;
 
 /// The share of the usual faults that a power failure of all nodes follows.
 const POWER_FAILURE_SHARE: f64 = 0.25;
@@ -133,9 +137,12 @@ impl Simulation {
         let is_sound = self.disks.is_sound() && self.disks.corrupt_node().is_none() && self.damage.is_none();
         // With a newcomer, two nodes may be no quorum.
         let needs_only_two = is_sound && self.fully_replicated() && self.shared.config.newcomer.is_none();
+        let mut torn = BTreeMap::new();
         for machine in self.machines.clone() {
+            let written = WrittenLogs::of(&machine);
             let until = self.sim.elapsed() + Duration::from_millis(self.rng.random_range(20..600));
             self.crash(machine.id, CrashKind::PowerCut, until);
+            torn.insert(machine.id, written.torn_on(&machine.disk()));
         }
         self.end_slow_disk();
         self.count(Case::PowerFailure);
@@ -148,10 +155,17 @@ impl Simulation {
         } else if needs_only_two && self.rng.random_bool(0.7) {
             self.count(Case::NodeStaysDown);
             self.keep_down(victim, Duration::MAX);
+            self.note(&format!("the disks have torn or lost writes to {torn:?}"));
+            // Writes that a power failure has reordered look like damage. Such a log counts only once all replicas are
+            // back. A report about a log that the disk has kept whole is no excuse.
+            let has_torn_end = |node: i32, replica: &Partition| {
+                let log = replica.log();
+                torn[&node].contains(log.dir()) && !log.loss_reports().is_empty()
+            };
             self.run_until("two nodes lead every partition with three replicas", |simulation| {
-                simulation.has_each_partition(|replica| replica.is_leader() || has_torn_end(replica))
+                simulation.has_each_partition(|node, replica| replica.is_leader() || has_torn_end(node, replica))
             })?;
-            if !self.has_each_partition(Partition::is_leader) {
+            if !self.has_each_partition(|_, replica| replica.is_leader()) {
                 self.count(Case::TornEnd);
             }
             self.keep_down(victim, self.sim.elapsed() + Duration::from_millis(500));
@@ -188,10 +202,12 @@ impl Simulation {
     }
 
     /// Whether each partition that is assigned to every node has a running replica that matches.
-    fn has_each_partition(&self, matches: fn(&Partition) -> bool) -> bool {
+    fn has_each_partition(&self, matches: impl Fn(i32, &Partition) -> bool) -> bool {
         let nodes = self.nodes();
         let has_match = |topic, index| {
-            nodes.iter().any(|view| view.node.partitions().get_by_id(topic, index).is_some_and(|it| matches(&it)))
+            nodes
+                .iter()
+                .any(|view| view.node.partitions().get_by_id(topic, index).is_some_and(|it| matches(view.id, &it)))
         };
         let Some(view) = nodes.iter().find(|view| self.machine(view.id).is_serving()) else { return false };
         view.node.image().topics.iter().all(|topic| {
@@ -206,9 +222,4 @@ impl Simulation {
         self.injections += 1;
         self.majority.get_or_insert_default().watch.cases.add(case, 1);
     }
-}
-
-/// Writes that a power failure has reordered look like damage. Such a log counts only once all replicas are back.
-fn has_torn_end(replica: &Partition) -> bool {
-    !replica.log().loss_reports().is_empty()
 }
