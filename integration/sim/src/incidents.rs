@@ -4,6 +4,7 @@
 //! - `layout`: the nodes, topics and config files. `plan`: draws the steps of each incident. `steps`: carries them out.
 //! - `cluster`: the machines, and the truth about them. `process`: a node's process, which can pause.
 //! - `availability`: what must work while a fault lasts. `checks`: what goatQ must never do by itself.
+//! - `scenarios`: incidents with a fixed layout and fixed steps.
 
 mod availability;
 mod checks;
@@ -11,6 +12,7 @@ mod cluster;
 mod layout;
 mod plan;
 mod process;
+pub(crate) mod scenarios;
 mod steps;
 
 use std::rc::Rc;
@@ -44,9 +46,7 @@ pub enum Opening {
 
 /// Runs the incidents of a seed. Also returns its layout and steps, in one line.
 pub fn run_incidents(seed: u64, opening: Opening, options: Options) -> (Report, String) {
-    let mut run = Run::new(seed, options);
-    let outcome = run.start().and_then(|()| run.suffer(opening)).and_then(|()| run.verify());
-    (Report::new(seed, &run.clients.shared, run.now(), run.incidents, outcome), run.scenario)
+    Run::new(seed, Layout::draw, options).play(seed, |run| run.suffer(opening))
 }
 
 struct Run {
@@ -63,9 +63,9 @@ struct Run {
 }
 
 impl Run {
-    fn new(seed: u64, options: Options) -> Self {
+    fn new(seed: u64, layout: impl FnOnce(&mut StdRng) -> Layout, options: Options) -> Self {
         let mut rng = StdRng::seed_from_u64(seed);
-        let layout = Layout::draw(&mut rng);
+        let layout = layout(&mut rng);
         let scenario = layout.to_string();
         let cluster = Cluster::new(layout, options.defect, rng.random());
         let clients = Clients::new(&cluster.network, rng.random());
@@ -81,6 +81,11 @@ impl Run {
             incidents: 0,
             scenario,
         }
+    }
+
+    fn play(mut self, seed: u64, incidents: impl FnOnce(&mut Self) -> Result<(), String>) -> (Report, String) {
+        let outcome = self.start().and_then(|()| incidents(&mut self)).and_then(|()| self.verify());
+        (Report::new(seed, &self.clients.shared, self.now(), self.incidents, outcome), self.scenario)
     }
 
     fn start(&mut self) -> Result<(), String> {
@@ -168,9 +173,17 @@ impl Run {
     fn advance(&mut self) -> Result<(), String> {
         let end = self.now() + CHECK_INTERVAL;
         while self.now() < end {
-            self.cluster.step()?;
-            self.sim.step().map_err(|error| format!("a client failed: {error:#}"))?;
+            self.tick()?;
         }
+        self.check()
+    }
+
+    fn tick(&mut self) -> Result<(), String> {
+        self.cluster.step()?;
+        self.sim.step().map(drop).map_err(|error| format!("a client failed: {error:#}"))
+    }
+
+    fn check(&mut self) -> Result<(), String> {
         let nodes = self.cluster.nodes();
         if self.cluster.update_image(&nodes) {
             self.clients.learn_addresses(&self.cluster.image);

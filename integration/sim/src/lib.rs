@@ -13,6 +13,7 @@
 //! - [`operator`]: runs in which an operator wipes, swaps or restores disks and files, and scripted runs.
 //! - [`lasting`]: the topologies, faults and checks of runs in which a fault lasts.
 //! - [`incidents`]: the lasting and operator runs in which a cluster of any shape loses, regains and adds nodes.
+//! - [`scenario`]: scripted lasting faults and incidents, by name.
 //! - [`goatq_traffic`]: clients, their history and the checks on it. `clients`: the clients of special runs.
 //! - [`invariants`]: one invariant per file. [`defect`]: planted defects that the invariants must detect.
 //!   [`hunt`]: the violation that each must cause.
@@ -36,5 +37,6 @@ pub mod net;
 pub mod operator;
 pub mod overlaps;
 mod routes;
+pub mod scenario;
 pub mod simulation;
 mod store;

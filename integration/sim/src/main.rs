@@ -7,7 +7,7 @@ use std::sync::mpsc::{self, Receiver, TryRecvError};
 use std::time::Duration;
 
 use anyhow::Context;
-use clap::{Args, Parser, Subcommand};
+use clap::{Args, Parser, Subcommand, ValueEnum};
 use goatq_sim::cases::Cases;
 use goatq_sim::defect::Defect;
 use goatq_sim::hunt::expected_violation;
@@ -16,6 +16,7 @@ use goatq_sim::invariants::coordinator_loads;
 use goatq_sim::lasting::log_lines;
 use goatq_sim::operator::{run_files, run_script};
 use goatq_sim::overlaps::Overlaps;
+use goatq_sim::scenario::Scenario;
 use goatq_sim::simulation::{
     Options, Report, run, run_backup, run_busy, run_combined, run_damage, run_damage_table, run_lasting, run_majority,
     run_mirror, run_queue, run_scarce, run_tiered,
@@ -82,6 +83,9 @@ struct Cli {
     /// Run the scripts for cases that random faults reach too rarely. The seed selects the script.
     #[arg(long, global = true)]
     scripted: bool,
+    /// Run this script at default timeouts. The seed varies its timing.
+    #[arg(long, global = true)]
+    scenario: Option<Scenario>,
 }
 
 /// The kind of simulation.
@@ -102,6 +106,7 @@ enum Mode {
     DamageTable,
     Files,
     Scripted,
+    Scenario(Scenario),
 }
 
 impl Mode {
@@ -125,9 +130,17 @@ impl Mode {
         }
     }
 
+    /// Returns the argument that selects this mode.
+    fn argument(self) -> Option<String> {
+        match self {
+            Self::Scenario(scenario) => scenario.to_possible_value().map(|it| format!("--scenario={}", it.get_name())),
+            _ => self.flag().map(str::to_owned),
+        }
+    }
+
     fn flag(self) -> Option<&'static str> {
         match self {
-            Self::Faults => None,
+            Self::Faults | Self::Scenario(_) => None,
             Self::Operator => Some("--operator"),
             Self::Mirror => Some("--mirror"),
             Self::Tiered => Some("--tiered"),
@@ -216,6 +229,7 @@ fn main() -> anyhow::Result<ExitCode> {
         damage_table,
         files,
         scripted,
+        scenario,
     } = Cli::parse();
     let modes = [
         (operator, Mode::Operator),
@@ -233,8 +247,10 @@ fn main() -> anyhow::Result<ExitCode> {
         (files, Mode::Files),
         (scripted, Mode::Scripted),
     ];
-    anyhow::ensure!(modes.iter().filter(|(is_set, _)| *is_set).count() <= 1, "give at most one kind of simulation");
-    let mode = modes.into_iter().find_map(|(is_set, mode)| is_set.then_some(mode)).unwrap_or(Mode::Faults);
+    let flagged = modes.into_iter().filter_map(|(is_set, mode)| is_set.then_some(mode));
+    let mut chosen = flagged.chain(scenario.map(Mode::Scenario));
+    let mode = chosen.next().unwrap_or(Mode::Faults);
+    anyhow::ensure!(chosen.next().is_none(), "give at most one kind of simulation");
     let totals = Mutex::default();
     let run_once = |seed| run_once(seed, mode, &totals);
     let run_twice = |seed| run_twice(seed, mode);
@@ -260,7 +276,7 @@ fn replay(seed: u64, mode: Mode, options: Options) -> ExitCode {
     let printed = tracing_subscriber::fmt::layer().with_ansi(std::io::stdout().is_terminal()).without_time();
     tracing_subscriber::registry()
         .with(printed.with_filter(EnvFilter::from_default_env()))
-        .with(matches!(mode, Mode::Lasting | Mode::Scripted).then(log_lines::layer))
+        .with(matches!(mode, Mode::Lasting | Mode::Scripted | Mode::Scenario(_)).then(log_lines::layer))
         .with(matches!(mode, Mode::Combined | Mode::Majority).then(coordinator_loads::layer))
         .init();
     let mut scenario = None;
@@ -282,10 +298,11 @@ fn replay(seed: u64, mode: Mode, options: Options) -> ExitCode {
         Mode::Majority => described(run_majority(seed, options)),
         Mode::Scarce => described(run_scarce(seed, options)),
         Mode::Busy => described(run_busy(seed, options)),
-        Mode::Damage => run_damage(seed, options),
+        Mode::Damage => described(run_damage(seed, options)),
         Mode::DamageTable => run_damage_table(seed, options),
         Mode::Files => described(run_files(seed, options)),
         Mode::Scripted => described(run_script(seed, options)),
+        Mode::Scenario(named) => described(named.run(seed, options)),
     };
     let Report { trace, elapsed: lasted, faults, acked, overlaps, route_changes, cases, violations, lines, .. } =
         report;
@@ -294,16 +311,13 @@ fn replay(seed: u64, mode: Mode, options: Options) -> ExitCode {
     overlaps.iter().for_each(|overlaps| println!("  {overlaps}"));
     route_changes.iter().for_each(|count| println!("  route changes: {count}"));
     cases.iter().for_each(|cases| println!("  {cases}"));
-    if violations.is_empty() {
-        return ExitCode::SUCCESS;
-    }
-    if !options.loud {
+    if !violations.is_empty() && !options.loud {
         println!("Last events:");
         lines.iter().for_each(|line| println!("{line}"));
     }
     scenario.iter().for_each(|line| println!("SCENARIO seed {seed}: {line}"));
     violations.iter().for_each(|violation| println!("VIOLATION {violation}"));
-    ExitCode::FAILURE
+    if violations.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 /// The counts of all runs so far.
@@ -327,7 +341,7 @@ fn run_once(seed: u64, mode: Mode, totals: &Mutex<Totals>) -> anyhow::Result<boo
         return Ok(true);
     }
     print!("{}\n{}", text, String::from_utf8_lossy(&output.stderr));
-    let flag = mode.flag().unwrap_or_default();
+    let flag = mode.argument().unwrap_or_default();
     println!("seed {seed}: {}. To run it again: goatq-sim replay {seed} {flag}", output.status);
     Ok(false)
 }
@@ -368,7 +382,7 @@ fn hunt(defect: Defect, first: u64, within: u64) -> anyhow::Result<bool> {
 #[expect(clippy::disallowed_methods, reason = "the thread watches a simulation from outside")]
 fn child(seed: u64, mode: Mode, defect: Option<Defect>) -> anyhow::Result<Output> {
     let mut command = Command::new(std::env::current_exe()?);
-    command.arg("replay").arg(seed.to_string()).args(mode.flag());
+    command.arg("replay").arg(seed.to_string()).args(mode.argument());
     if let Some(defect) = defect {
         command.args(["--defect", defect.name()]);
     }

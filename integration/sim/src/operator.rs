@@ -18,7 +18,7 @@ mod scripts;
 mod steps;
 mod tree;
 
-pub use files::run_files;
+pub use files::{FILE_ACTION_COUNT, run_files};
 pub use scripts::{SCRIPT_COUNT, run_script};
 
 use std::collections::BTreeSet;

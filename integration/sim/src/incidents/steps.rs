@@ -66,9 +66,17 @@ impl Run {
     }
 
     fn stop(&mut self, id: i32) -> Result<(), String> {
+        self.begin_stop(id);
+        self.await_exit(id)
+    }
+
+    pub(super) fn begin_stop(&mut self, id: i32) {
         let condition = if self.cluster.has_quorum() { Condition::HandedOver } else { Condition::Faulty };
         self.cluster.afflict(id, condition);
         self.cluster.member(id).machine.stop();
+    }
+
+    pub(super) fn await_exit(&mut self, id: i32) -> Result<(), String> {
         self.run_until("the node has stopped", |run| run.cluster.member(id).process.is_none())
     }
 

@@ -27,6 +27,11 @@ pub(crate) struct Topology {
 }
 
 impl Topology {
+    /// Returns nodes that are close to each other, with one disk each.
+    pub(crate) fn new(voters: &[i32], brokers: &[i32]) -> Self {
+        Self { voters: voters.to_vec(), brokers: brokers.to_vec(), round_trip: Duration::ZERO, metadata_dir: DATA }
+    }
+
     pub(crate) fn draw(rng: &mut StdRng) -> Self {
         let voters = if rng.random_bool(0.3) { 5 } else { 3 };
         let brokers = match rng.random_range(0..4) {

@@ -51,9 +51,12 @@ const SETTINGS: &[(&str, &str)] = &[
 
 type Records = BTreeSet<(String, Value)>;
 
+/// This many consecutive seeds run every action.
+pub const FILE_ACTION_COUNT: usize = Action::ALL.len();
+
 /// Runs one action on a single node, on one of three nodes, or on all three. Also returns a description of the run.
 pub fn run_files(seed: u64, options: Options) -> (Report, String) {
-    let actions = Action::ALL.len() as u64;
+    let actions = FILE_ACTION_COUNT as u64;
     let action = Action::ALL[(seed % actions) as usize];
     let (nodes, affected) = [(1, 1), (NODES, 1), (NODES, NODES as usize)][(seed / actions % 3) as usize];
     let mut run = Run::idle(seed, options, nodes, DiskMode::Reliable, SETTINGS);

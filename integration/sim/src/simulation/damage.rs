@@ -30,8 +30,9 @@ const INTERNAL_TOPICS: [&str; 3] = ["__consumer_offsets", "__transaction_state",
 const ATTEMPTS: usize = 5;
 const REPAIR_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Runs the simulation with damaged files for a seed.
-pub fn run_damage(seed: u64, options: Options) -> Report {
+/// Runs the simulation with damaged files for a seed. Also returns a line with the nodes that got damage during the
+/// faults, by partition.
+pub fn run_damage(seed: u64, options: Options) -> (Report, String) {
     let mut simulation =
         Simulation::for_damage(seed, options, &[("log.roll.ms", "1000"), ("log.dir.stall.timeout.ms", "1500")]);
     let shared = simulation.shared.clone();
@@ -45,17 +46,18 @@ pub fn run_damage(seed: u64, options: Options) -> Report {
     simulation.sim.client("clients", clients.count().map(|_| Ok(())));
     let schedule = Schedule::new(simulation.rng.random(), tiered_partitions());
     simulation.damage = Some(Schedule { has_moves, has_episodes: true, ..schedule });
-    let outcome = simulation
-        .run_faults_at_any_age(seed)
-        .and_then(|()| simulation.lose_log_ends())
-        .and_then(|()| simulation.verify())
-        .and_then(|()| {
-            let mut partitions = tiered_partitions();
-            partitions.push((BEST_EFFORT_TOPIC.to_owned(), 0));
-            let replicas = simulation.read_as_client(&partitions)?;
-            checks::check(&simulation.shared.history.borrow(), &replicas).into_iter().next().map_or(Ok(()), Err)
-        });
-    Report::new(seed, &simulation.shared, simulation.sim.elapsed(), simulation.injections, outcome)
+    let outcome = simulation.run_faults_at_any_age(seed);
+    let line = match &simulation.damage {
+        Some(Schedule { damaged, .. }) if !damaged.is_empty() => format!("damaged replicas: {damaged:?}"),
+        _ => "no damage during the faults".to_owned(),
+    };
+    let outcome = outcome.and_then(|()| simulation.lose_log_ends()).and_then(|()| simulation.verify()).and_then(|()| {
+        let mut partitions = tiered_partitions();
+        partitions.push((BEST_EFFORT_TOPIC.to_owned(), 0));
+        let replicas = simulation.read_as_client(&partitions)?;
+        checks::check(&simulation.shared.history.borrow(), &replicas).into_iter().next().map_or(Ok(()), Err)
+    });
+    (Report::new(seed, &simulation.shared, simulation.sim.elapsed(), simulation.injections, outcome), line)
 }
 
 /// Decides which replicas may be damaged.

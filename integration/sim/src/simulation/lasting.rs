@@ -25,6 +25,7 @@ use crate::lasting::socket::Interface;
 use crate::lasting::topology::{REPLICATION, Topology};
 use crate::machine::{ClusterSpec, CrashKind, DiskMode, Machine};
 use crate::nemesis::DiskFault;
+use crate::scenario::require;
 use goatq_traffic::{self as traffic, LOAD, Shared, Stage, TrafficConfig};
 
 /// The duration of one step, and the time that a segment takes between two close nodes.
@@ -32,8 +33,8 @@ const TICK: Duration = Duration::from_millis(10);
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a fault may keep the healthy nodes from their work.
 const DEADLINE: Duration = Duration::from_secs(15);
-/// Multiples of this seed always cut a link that replicates.
-const CUT_LINK_SEEDS: u64 = 25;
+/// Multiples of this seed always cut a link that replicates. It is even, because odd seeds have incidents.
+const CUT_LINK_SEEDS: u64 = 50;
 /// How long a follower that cannot reach its leader may stay in the ISR.
 const LINK_DEADLINE: Duration = Duration::from_secs(8);
 /// How long the clients go on after the deadline.
@@ -49,8 +50,26 @@ const RESTART_DELAY: Duration = Duration::from_secs(10);
 ///
 /// The process must have installed [`log_lines::layer`].
 pub fn run_lasting(seed: u64, options: Options) -> (Report, String) {
-    let mut run = Run::new(seed, options);
-    let outcome = run.start().and_then(|()| run.suffer(seed)).and_then(|()| run.recover());
+    let plan = if seed.is_multiple_of(CUT_LINK_SEEDS) { Plan::CutLink } else { Plan::Random };
+    run_plan(seed, Topology::draw, plan, options)
+}
+
+/// Like [`run_lasting`], but always cuts a link that replicates, among three nodes.
+pub fn run_cut_link(seed: u64, options: Options) -> (Report, String) {
+    run_plan(seed, |_| Topology::new(&[1, 2, 3], &[1, 2, 3]), Plan::CutLink, options)
+}
+
+/// How a run gets its faults.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Plan {
+    Random,
+    CutLink,
+}
+
+fn run_plan(seed: u64, topology: fn(&mut StdRng) -> Topology, plan: Plan, options: Options) -> (Report, String) {
+    let mut rng = StdRng::seed_from_u64(seed);
+    let mut run = Run::new(topology(&mut rng), rng, options);
+    let outcome = run.start().and_then(|()| run.suffer(plan)).and_then(|()| run.recover());
     let Run { simulation, expected, scenario, .. } = run;
     (Report::new(seed, &simulation.shared, simulation.sim.elapsed(), expected.faults.len(), outcome), scenario)
 }
@@ -69,9 +88,7 @@ struct Run {
 }
 
 impl Run {
-    fn new(seed: u64, options: Options) -> Self {
-        let mut rng = StdRng::seed_from_u64(seed);
-        let topology = Topology::draw(&mut rng);
+    fn new(topology: Topology, mut rng: StdRng, options: Options) -> Self {
         let network = Arc::new(Mutex::new(Network::default()));
         let interface = |node| Interface { network: network.clone(), node };
         let mut sim = Builder::new()
@@ -147,9 +164,9 @@ impl Run {
     }
 
     /// Runs the phases in which the faults last.
-    fn suffer(&mut self, seed: u64) -> Result<(), String> {
+    fn suffer(&mut self, plan: Plan) -> Result<(), String> {
         let controller = self.simulation.roles().controller.ok_or("there is no controller before the fault")?;
-        self.expected.faults = if seed.is_multiple_of(CUT_LINK_SEEDS) {
+        self.expected.faults = if plan == Plan::CutLink {
             let image = self.expected.image(&self.simulation.nodes());
             vec![load_partitions(&image).first().and_then(|it| Fault::cut_link(it)).ok_or("the load has no follower")?]
         } else {
@@ -159,6 +176,9 @@ impl Run {
         self.simulation.note(&self.scenario);
         self.expected.faults.clone().into_iter().for_each(|fault| self.inject(fault));
         self.is_faulty = true;
+        if plan == Plan::CutLink {
+            require(self.check_cut_link().is_err(), "an ISR member cannot reach its leader")?;
+        }
         let began = self.now();
         self.run_for(LINK_DEADLINE, |_| Ok(()))?;
         self.check_cut_link()?;

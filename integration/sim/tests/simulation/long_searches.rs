@@ -1,9 +1,11 @@
 //! The simulations that take minutes together. `scripts/test` runs them only with `--long`.
 
 use goatq_sim::cases::Cases;
+use goatq_sim::operator::FILE_ACTION_COUNT;
 use goatq_sim::overlaps::{CHANGES, Overlaps};
+use goatq_sim::simulation::DAMAGE_TABLE_SEEDS;
 
-use super::simulator;
+use super::{assert_ran, scenario, simulator};
 
 #[test]
 fn simulations_pass() {
@@ -73,22 +75,22 @@ fn a_half_broken_node_does_not_stop_the_others() {
 /// The voters stop before the brokers, and the broker that stopped last stays down.
 #[test]
 fn a_shutdown_without_a_quorum_hands_nothing_over_later() {
-    simulator(&["run", "--lasting", "--first", "19135", "--seeds", "1"]);
+    scenario("shutdown-without-quorum");
 }
 
 #[test]
 fn a_restarted_controller_does_not_fence_a_broker_that_has_moved() {
-    simulator(&["run", "--lasting", "--first", "27165", "--seeds", "1"]);
+    scenario("moved-broker");
 }
 
 #[test]
 fn every_broker_learns_of_an_election_that_commits_as_the_only_voter_stops() {
-    simulator(&["run", "--operator", "--first", "28141", "--seeds", "1"]);
+    scenario("last-election");
 }
 
 #[test]
 fn a_replica_that_has_just_arrived_takes_space() {
-    simulator(&["run", "--operator", "--first", "22195", "--seeds", "1"]);
+    scenario("small-new-disk");
 }
 
 #[test]
@@ -99,18 +101,20 @@ fn clients_that_use_up_the_memory_do_not_stop_the_others() {
 /// One seed fills the links, and one the disks.
 #[test]
 fn overload_only_slows_clients_down() {
-    simulator(&["run", "--busy", "--seeds", "2"]);
+    let output = simulator(&["run", "--busy", "--seeds", "2"]);
+    assert_ran(&output, "bottleneck: Links");
+    assert_ran(&output, "bottleneck: Disks");
 }
 
 #[test]
 fn each_kind_of_damage_to_each_kind_of_file_is_repaired() {
-    simulator(&["run", "--damage-table", "--seeds", "10"]);
+    simulator(&["run", "--damage-table", "--seeds", &DAMAGE_TABLE_SEEDS.to_string()]);
 }
 
 /// Each action on a single node, and on one of three.
 #[test]
 fn copied_and_stale_files_cost_no_last_copy() {
-    simulator(&["run", "--files", "--first", "0", "--seeds", "16"]);
+    simulator(&["run", "--files", "--first", "0", "--seeds", &(2 * FILE_ACTION_COUNT).to_string()]);
 }
 
 #[test]

@@ -28,14 +28,25 @@ fn simulator(arguments: &[&str]) -> String {
     text.into_owned()
 }
 
+/// Runs a scenario with two timings. Each run fails unless it reaches its case.
+fn scenario(name: &str) -> String {
+    simulator(&["run", "--scenario", name, "--seeds", "2"])
+}
+
+/// Asserts that the `SCENARIO` line of some run has this text.
+#[track_caller]
+fn assert_ran(output: &str, case: &str) {
+    assert!(output.lines().any(|line| line.starts_with("SCENARIO") && line.contains(case)), "no run has {case:?}");
+}
+
 #[test]
 fn one_good_copy_repairs_the_others_during_faults() {
-    simulator(&["run", "--damage", "--first", "2", "--seeds", "2"]);
+    assert_ran(&simulator(&["run", "--damage", "--first", "2", "--seeds", "2"]), "damaged replicas");
 }
 
 #[test]
 fn a_follower_behind_a_cut_link_leaves_the_isr_within_seconds() {
-    simulator(&["run", "--lasting", "--first", "25", "--seeds", "1"]);
+    assert_ran(&scenario("cut-link"), "Blocked(To(");
 }
 
 #[test]

@@ -32,6 +32,9 @@ const SEGMENTS: usize = 3;
 /// Enough for several passes of the scrubber.
 const REPAIR_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// This many consecutive seeds run the whole table.
+pub const DAMAGE_TABLE_SEEDS: u64 = 10;
+
 /// Runs the part of the damage table that a seed selects.
 pub fn run_damage_table(seed: u64, options: Options) -> Report {
     let mut rng = StdRng::seed_from_u64(seed);

@@ -8,8 +8,6 @@ use crate::damage::{Damage, File, Kind};
 
 /// The replicas of a topic, by the role of node 1, which gets the damage.
 const ROLES: [(&str, &[i32]); 2] = [("leader", &[1, 2, 3]), ("follower", &[2, 1, 3])];
-/// Consecutive seeds run the whole table in this many clusters.
-const CLUSTERS: u64 = 10;
 
 pub(super) struct Row {
     pub(super) topic: String,
@@ -33,7 +31,7 @@ pub(super) struct Plan {
 impl Plan {
     pub(super) fn of(seed: u64, rng: &mut StdRng) -> Self {
         let mut plan = Self::default();
-        let rows = match seed % CLUSTERS {
+        let rows = match seed % super::DAMAGE_TABLE_SEEDS {
             0 | 1 => plan.add_files(&File::SEGMENTS, false, rng),
             2 | 3 => plan.add_files(&File::DERIVED, false, rng),
             4 | 5 => {
