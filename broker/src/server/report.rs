@@ -114,3 +114,26 @@ fn report(node: &Node) -> ExtendedReport {
     };
     ExtendedReport { report, profile: Some(profile::of(node)), catching_up_bytes }
 }
+
+#[cfg(test)]
+mod tests {
+    use goatq_storage::io::sim::SimDisk;
+
+    use super::*;
+    use crate::server::assembly::testing::started;
+
+    /// An older figure would leave out a replica that has just arrived.
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_report_measures_the_free_space_anew() {
+        let disk = Arc::new(SimDisk::new(1));
+        let running = started(&[("listeners", "PLAINTEXT://127.0.0.1:0"), ("log.dirs", "/data")], disk.clone()).await;
+        // Maintenance measures it too, but not twice in a row.
+        for capacity in [512 << 30, 256 << 30] {
+            disk.set_capacity(capacity);
+            let node = running.node().clone();
+            let free_bytes = running.node().offload.run(move || report(&node)).await.report.free_bytes;
+            assert!((capacity / 2..=capacity).contains(&free_bytes), "{free_bytes} of {capacity} bytes are free");
+        }
+        running.shutdown().await;
+    }
+}
