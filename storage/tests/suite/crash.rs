@@ -20,11 +20,8 @@ use crate::seeds;
 
 const SEEDS: u64 = 300;
 
-/// Regression seeds outside the default range. They cover:
-/// - truncation at the log start, into a batch or after a gap, and a failed truncation of the whole log;
-/// - a sync failure in a cancelled commit round;
-/// - epochs and producers whose batches were compacted or deleted before a crash lost the recovery point;
-/// - a time index full of garbage.
+/// Seeds that once failed. Their runs change with the code, so `workload::scripts` has their cases. Add a script there,
+/// not a seed here.
 const REGRESSION_SEEDS: [u64; 12] = [1281, 1508, 10_164, 3817, 4682, 6989, 2664, 2912, 8148, 14_016, 6521, 8192];
 
 /// Enables the journal for three seeds in four. The regression seeds need it disabled.

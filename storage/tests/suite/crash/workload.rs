@@ -1,5 +1,7 @@
 //! A random workload that takes a log through several restarts.
 
+mod scripts;
+
 use std::{
     collections::BTreeMap,
     pin::pin,
@@ -545,6 +547,12 @@ impl Simulation {
             // read.
             let _range = wait(slice.locate());
         }
+        self.truncate_to(offset);
+    }
+
+    /// Returns whether the truncation succeeded.
+    fn truncate_to(&mut self, offset: i64) -> bool {
+        let log = self.bench().log.clone();
         match log.truncate_to(offset) {
             Ok(()) => {
                 let end = log.log_end_offset();
@@ -552,6 +560,7 @@ impl Simulation {
                 self.model.truncate(end);
                 self.model.max_start = self.model.max_start.min(end).max(log.log_start_offset());
                 self.coverage.truncated += 1;
+                true
             }
             // The truncation may be partly done. It removes the whole batch that contains the offset, and any gap
             // before it.
@@ -561,6 +570,7 @@ impl Simulation {
                 // Truncating below the log start removes everything, and the start offset may be lost too.
                 let surviving_end = if surviving_end < log.log_start_offset() { 0 } else { surviving_end };
                 self.model.acked = self.model.acked.min(surviving_end);
+                false
             }
         }
     }
@@ -602,8 +612,7 @@ impl Simulation {
 
     fn restart(&mut self) {
         let syncs = self.syncs();
-        let bench = self.bench.take().expect("the log is open except during a restart");
-        bench.disk.clear_faults();
+        let bench = self.bench.as_ref().expect("the log is open except during a restart");
         let poisoned = bench.commit.health().is_poisoned();
         let end = match self.rng.random_range(0..4) {
             0 if !poisoned => End::Clean,
@@ -618,6 +627,12 @@ impl Simulation {
             _ if !syncs => End::Kill,
             _ => End::Crash,
         };
+        self.restart_after(end);
+    }
+
+    fn restart_after(&mut self, end: End) {
+        let bench = self.bench.take().expect("the log is open except during a restart");
+        bench.disk.clear_faults();
         self.coverage.restarts += 1;
         self.coverage.crashes += u64::from(end == End::Crash);
         if end == End::Clean {
