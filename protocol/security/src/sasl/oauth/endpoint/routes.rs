@@ -52,7 +52,7 @@ fn proxies_of_environment() -> Matcher {
         hosts => format!("localhost,127.0.0.0/8,::1,{}", hosts.unwrap_or_default()),
     };
     let [all, http, https] = ["ALL_PROXY", "HTTP_PROXY", "HTTPS_PROXY"].map(|name| variable(name).unwrap_or_default());
-    Matcher::builder().all(all).http(http).https(https).no(excluded).build()
+    Matcher::builder().all(all).http(http).https(https).no(excluded).build_lossy()
 }
 
 impl Routes {
