@@ -235,8 +235,9 @@ impl Shares {
                 }),
                 None => {}
             }
-            self.evict_if_unused(&key);
         }
+        self.sessions.lock().on_released(group, member);
+        self.keys_of(group).iter().for_each(|key| self.evict_if_unused(key));
     }
 
     /// Drops a share partition whose group has no session on this node. It stays while a state write is in flight: the

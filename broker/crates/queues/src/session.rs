@@ -74,6 +74,8 @@ pub(crate) struct Sessions {
     max: usize,
     pool: Pool,
     all: BTreeMap<Member, Session>,
+    /// The members of closed sessions, until [`Self::on_released`]. The call that closes a session also releases it.
+    releasing: Vec<Member>,
 }
 
 fn next_epoch(epoch: i32) -> i32 {
@@ -105,7 +107,7 @@ fn resize(lease: &mut Lease, key: &Member, partitions: usize) -> Result<(), Sess
 
 impl Sessions {
     pub(crate) fn new(max: usize, pool: Pool) -> Self {
-        Self { max, pool, all: BTreeMap::new() }
+        Self { max, pool, all: BTreeMap::new(), releasing: Vec::new() }
     }
 
     /// Opens or updates a session and returns its partitions. A member that replaces its session keeps its acquired
@@ -178,18 +180,31 @@ impl Sessions {
 
     /// Closes a session and returns whether it existed.
     pub(crate) fn end(&mut self, group: &ByteString, member: &ByteString) -> bool {
-        self.all.remove(&(group.clone(), member.clone())).is_some()
+        let Some((ended, _)) = self.all.remove_entry(&(group.clone(), member.clone())) else { return false };
+        self.releasing.push(ended);
+        true
     }
 
     /// Closes the sessions of a connection and returns their members.
     pub(crate) fn on_disconnect(&mut self, connection: u64) -> Vec<Member> {
-        self.all.extract_if(.., |_, session| session.connection == connection).map(|(member, _)| member).collect()
+        let ended = self.all.extract_if(.., |_, session| session.connection == connection);
+        let members: Vec<_> = ended.map(|(member, _)| member).collect();
+        self.releasing.extend_from_slice(&members);
+        members
     }
 
-    /// Returns whether any member of the group has a session.
+    /// Notes that the member of a closed session no longer holds records.
+    pub(crate) fn on_released(&mut self, group: &ByteString, member: &ByteString) {
+        if let Some(index) = self.releasing.iter().position(|(of, id)| of == group && id == member) {
+            self.releasing.swap_remove(index);
+        }
+    }
+
+    /// Returns whether any member of the group has a session, or may still hold the records of one.
     pub(crate) fn has_members(&self, group: &ByteString) -> bool {
         let first = (group.clone(), ByteString::new());
         self.all.range(first..).next().is_some_and(|((of, _), _)| of == group)
+            || self.releasing.iter().any(|(of, _)| of == group)
     }
 }
 

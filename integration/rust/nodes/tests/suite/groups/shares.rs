@@ -3,7 +3,6 @@
 use goatq_integration::cluster::{create_topic, send_request, wait_until};
 use goatq_integration::node::Node;
 use goatq_integration::peer::Peer;
-use goatq_protocol::Uuid;
 use goatq_protocol::message::alter_share_group_offsets::{AlterSharePartition, AlterShareTopic};
 use goatq_protocol::message::create_partitions::CreatePartitionsTopic;
 use goatq_protocol::message::describe_share_group_offsets::ShareOffsetsGroup;
@@ -14,6 +13,7 @@ use goatq_protocol::message::{
     ProduceRequest, ShareFetchRequest, ShareGroupHeartbeatRequest,
 };
 use goatq_protocol::record::{BatchBuilder, BatchOptions, NewRecord};
+use goatq_protocol::{ErrorCode, Uuid};
 
 pub(crate) const GROUP: &str = "workers";
 pub(crate) const SMALL_INTERNAL_TOPICS: [&str; 2] =
@@ -94,6 +94,24 @@ fn a_record_that_kills_its_consumers_is_archived_at_the_delivery_limit() {
     node.restart().unwrap();
     await_start_offset(&node, 1);
     assert_eq!(acquire(&mut Peer::connect(node.address()).unwrap(), 6, topic_id), None);
+}
+
+/// The first member's release must not unload the partition while the second still holds the record.
+#[test]
+fn a_delivery_counts_when_the_last_two_sessions_end_together() {
+    let (node, topic_id) = start_with_one_record();
+    let mut peer = Peer::connect(node.address()).unwrap();
+    assert_eq!(wait_until("a delivery", || Ok(acquire(&mut peer, 2, topic_id))).unwrap(), 1);
+    assert_eq!(acquire(&mut peer, 1, topic_id), None);
+    drop(peer);
+    // A new session would keep the partition loaded, so wait for the end of these without one.
+    let probe = ShareFetchRequest { share_session_epoch: i32::MAX, ..fetch_request(2, topic_id) };
+    wait_until("the sessions have ended", || {
+        Ok((send_request(&node, &probe, 1)?.error_code == ErrorCode::ShareSessionNotFound.code()).then_some(()))
+    })
+    .unwrap();
+    let mut peer = Peer::connect(node.address()).unwrap();
+    assert_eq!(wait_until("a redelivery", || Ok(acquire(&mut peer, 3, topic_id))).unwrap(), 2);
 }
 
 #[test]
