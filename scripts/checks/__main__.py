@@ -1,5 +1,6 @@
 """Runs the checks of .ci/checks.toml. A failed step stops only the steps that need it.
 
+A step that is left out still runs if another needs it.
 The exit status is 0 only if every selected step has passed. GOATQ names a binary to test instead of this tree's builds.
 """
 
@@ -27,10 +28,10 @@ def parse_arguments() -> argparse.Namespace:
     return parser.parse_intermixed_args()
 
 
-def default_names(options: argparse.Namespace) -> list[str]:
-    if options.release_names:
-        return ["release"]
-    return ["ci", "fuzz"] if os.environ.get("FUZZ_SECONDS") else ["ci"]
+def selected_names(table: Table, options: argparse.Namespace) -> list[str]:
+    if not options.release_names:
+        return options.names or (["ci", "fuzz"] if os.environ.get("FUZZ_SECONDS") else ["ci"])
+    return [f"release_{name}" if f"release_{name}" in table.rows else name for name in options.names] or ["release"]
 
 
 def left_out(table: Table, steps: list[Check], options: argparse.Namespace) -> set[str]:
@@ -48,9 +49,9 @@ def left_out(table: Table, steps: list[Check], options: argparse.Namespace) -> s
 
 def main() -> int:
     options = parse_arguments()
-    names = options.names or default_names(options)
     try:
-        table = Table(is_node_given=bool(os.environ.get("GOATQ")), prefix="release_" if options.release_names else "")
+        table = Table(is_node_given=bool(os.environ.get("GOATQ")))
+        names = selected_names(table, options)
         steps = table.select(names)
         skipped = left_out(table, steps, options)
     except ValueError as error:
@@ -62,8 +63,9 @@ def main() -> int:
         outcomes |= {step.name: result for step in steps if (result := results.earlier_pass(step))}
     plan = table.with_prerequisites([step for step in steps if step.name not in outcomes])
     if options.list:
+        signal.signal(signal.SIGPIPE, signal.SIG_DFL)
         for step in plan:
-            print(f"{step.name:<22} {step.tier:<8} {step.command}")
+            print(f"{step.name:<22} {step.tier:<8}", "; ".join(step.command.splitlines()))
         return 0
 
     runner = Runner(table, results, target)

@@ -6,13 +6,15 @@ REWRITE=1 updates the manual.
 import os
 import re
 import sys
+from pathlib import Path
 
 from checks.table import ROOT, TIERS, Table
 
+SUITES = ROOT / "integration/suites"
 PAGE = ROOT / "docs/internals/testing.md"
 GENERATED = re.compile(r"(?<=<!-- .ci/run table writes from here -->\n).*?(?=<!-- to here -->)", re.DOTALL)
-# These commands of integration/run and helm/tests/check are no tests.
-TOOLS = {"lint", "python", "isolated", "fixture", "with-s3", "shell"}
+# These commands of integration/run are no tests.
+TOOLS = {"lint", "python", "isolated", "fixture", "with-s3"}
 
 
 def find(pattern: str, file: str) -> list[str]:
@@ -22,16 +24,17 @@ def find(pattern: str, file: str) -> list[str]:
     return found
 
 
-def suites(script: str) -> set[str]:
-    """Returns the labels of the script's `case`."""
-    return {name for label in find(r"^ *(\w[\w| -]*)\)(?: |$)", script) for name in label.split(" | ")} - TOOLS
+def suites() -> set[str]:
+    """Returns the labels of the `case` in integration/run."""
+    return {name for label in find(r"^(\w[\w| -]*)\)", "integration/run") for name in label.split(" | ")} - TOOLS
 
 
 def required_commands() -> list[str]:
     rows = find(r"\brow\(\s*(\d+),", "integration/rust/nodes/src/faults/rows.rs")
     kinds = find(r'=> Some\("--([\w-]+)"\)', "integration/sim/src/main.rs")
     return [
-        *(f"{script} {suite}" for script in ("integration/run", "helm/tests/check") for suite in suites(script)),
+        *(f"integration/run {suite}" for suite in suites()),
+        *(f"helm/tests/check {file.stem.removeprefix('test_')}" for file in ROOT.glob("helm/tests/test_*.py")),
         *(f"goatq_faults run --rows {row}" for row in rows),
         # Without names, this runs every lasting fault.
         "goatq_faults lasting --jobs",
@@ -39,14 +42,23 @@ def required_commands() -> list[str]:
     ]
 
 
+def is_run(file: Path, commands: str) -> bool:
+    """Whether integration/run or a row names this file of tests, or pytest finds it in a suite's folder."""
+    script = (ROOT / "integration/run").read_text()
+    folder = file.parts[0]
+    if str(file) in script or f"{folder} -o python_files={file.name}" in commands:
+        return True
+    runs_whole_folder = folder in suites() and f"{folder}/test_" not in script
+    return runs_whole_folder and file.name.startswith("test_")
+
+
 def problems(table: Table) -> list[str]:
     commands = "".join(f"{step.command} \n" for step in table.steps.values())
     missing = [command for command in required_commands() if f"{command} " not in commands]
-    folders = {file.relative_to(ROOT).parts[2] for file in ROOT.glob("integration/suites/*/*.py")}
-    unknown = folders - suites("integration/run") - set(find(r'run_tests "?(\w+)', "integration/run"))
+    files = [file.relative_to(SUITES) for file in SUITES.glob("**/*.py") if "def test_" in file.read_text()]
     return [
         *(f"no row of .ci/checks.toml runs `{command}`" for command in sorted(missing)),
-        *(f"integration/run has no command for integration/suites/{folder}" for folder in sorted(unknown)),
+        *(f"no suite of integration/run has {file}" for file in sorted(files) if not is_run(file, commands)),
     ]
 
 

@@ -40,9 +40,7 @@ class Check:
 
 
 class Table:
-    def __init__(self, is_node_given: bool = False, prefix: str = "") -> None:
-        """With a prefix, a name stands for the row with that prefix, if there is one."""
-        self.prefix = prefix
+    def __init__(self, is_node_given: bool = False) -> None:
         rows = tomllib.loads((ROOT / ".ci/checks.toml").read_text())
         self.rows = {name: Check(name, **row) for name, row in rows.items()}
         if is_node_given:
@@ -59,7 +57,7 @@ class Table:
             return [step for step in self.steps.values() if TIERS.index(step.tier) <= TIERS.index(name)]
         if name == "nightly":
             return [step for step in self.steps.values() if step.nightly]
-        if row := self.rows.get(self.prefix + name) or self.rows.get(name) or self.steps.get(name):
+        if row := self.rows.get(name) or self.steps.get(name):
             return row.steps()
         raise ValueError(f"unknown step '{name}'; name {', '.join(TIERS)}, nightly or one of: {' '.join(self.rows)}")
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from checks.complete import problems
+from checks.complete import is_run, problems
 from checks.table import ROOT, Table
 from launcher import until
 
@@ -63,7 +63,7 @@ def test_names_select_tiers_rows_and_steps() -> None:
     assert [*run()] == ["a"]
     assert [*run("full")] == [*run("b")] == ["a", "b_1", "b_2"]
     assert [*run("--release-names b")] == ["release_b"]
-    assert run("--release-names --skip b")["release_b"] == "left out"
+    assert run("--release-names --from b")["b_1"] == "passed"
     assert run("full --from b_2") == {"a": "passed", "b_1": "left out", "b_2": "passed"}
     assert run("absent", status=1) == run("--from b", status=1) == run("--skip ci", status=1) == {}
 
@@ -112,3 +112,8 @@ def test_a_missing_row_is_found(command: str) -> None:
     table = Table()
     table.steps = {name: step for name, step in table.steps.items() if f"{command} " not in f"{step.command} "}
     assert problems(table) == [f"no row of .ci/checks.toml runs `{command}`"]
+
+
+@pytest.mark.parametrize("file", ["new/test_a.py", "clients/new/scenario.py", "tiering/test_new.py"])
+def test_a_file_that_no_suite_collects_is_found(file: str) -> None:
+    assert not is_run(Path(file), "")
