@@ -33,6 +33,8 @@ class Runner:
         class_path = f"{jvm.compile_java(folder / 'classes', [jars()], *sources)}:{SOURCES}"
         self.java = ["java", *jvm.SMALL, "-Xms256m", "-Xmx1g", "-ea", jvm.LOGGING, jvm.LAUNCHER, "-cp", class_path]
         self.java += ["-Djava.net.preferIPv4Stack=true", "--add-opens=java.security.jgss/sun.security.krb5=ALL-UNNAMED"]
+        # On two cores, Java starts a thread for each asynchronous task instead, which Kafka's tests report as a leak.
+        self.java += ["-Djava.util.concurrent.ForkJoinPool.common.parallelism=8"]
 
     def tests(self) -> list[str]:
         command = [*self.java, "Runner", "list", *map(str, jars().glob("*-test.jar"))]
