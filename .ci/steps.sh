@@ -113,7 +113,8 @@ check_features() {
   tree() { cargo tree --locked --prefix none --format '{p} {f}' "$@" | sed 's/ (\*)$//' | sort -u; }
   local differing
   differing=$(comm -23 <(tree --package goatq-features) <(tree --workspace))
-  [ -z "$differing" ] || fail "add the dev-dependency that enables more features of these packages to integration/support/features/Cargo.toml:
+  [ -z "$differing" ] ||
+    fail "add the dev-dependency that enables more features of these to integration/support/features/Cargo.toml:
 $differing"
 }
 
@@ -122,10 +123,10 @@ run_linters() {
   require_go
   require_java
   shellcheck protocol/security/testdata/{tls,client_chains}/generate
-  shellcheck --external-sources .ci/{run,verify,steps.sh} scripts/{run,test,release,fuzz,check-rust-api,*.sh} helm/tests/check \
+  shellcheck --external-sources .ci/{run,verify,steps.sh} scripts/{run,test,release,fuzz,check-rust-api,*.sh} \
     packaging/{binary,build,check,downloads,image,debian/p*} integration/{run,support/launcher/run,kafka/kafka.sh} \
     perf/report/{run,install} perf/scenarios/{growth,pauses,soak}.sh \
-    helm/tests/engine helm/image/kafka/{install,run,launch,*.sh,unsupported,bin/*}
+    helm/tests/{check,engine} helm/image/kafka/{install,run,launch,*.sh,unsupported,bin/*}
   require_actionlint
   actionlint
   integration/run lint
