@@ -30,6 +30,7 @@ use crate::image::MetadataImage;
 pub mod defaults;
 mod leader_racks;
 pub(crate) mod own_moves;
+pub(crate) mod put_off;
 mod rebalance;
 mod repair;
 #[doc(hidden)]

@@ -53,6 +53,8 @@ pub mod settings;
 pub mod sqs;
 pub(crate) mod subjects;
 #[doc(hidden)]
+pub mod successors;
+#[doc(hidden)]
 pub mod syncs;
 pub mod tokens;
 pub mod topics;

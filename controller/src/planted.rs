@@ -73,9 +73,21 @@ pub enum Planted {
     /// A clean restart removes the mark of a replica that has crashed before.
     #[cfg(feature = "planted")]
     RestartClearsCrashMark,
+    /// A planned handover goes to the first in-sync replica, whatever that lacks.
+    #[cfg(feature = "planted")]
+    HandoverToLaggingFollower,
 }
 
 impl Planted {
+    /// Whether a drain reports no lagging follower.
+    #[doc(hidden)]
+    pub fn hides_lagging_followers(self) -> bool {
+        #[cfg(feature = "planted")]
+        return self == Self::HandoverToLaggingFollower;
+        #[cfg(not(feature = "planted"))]
+        match self {}
+    }
+
     /// Whether one sync counts as a majority.
     #[doc(hidden)]
     pub fn commits_on_one_sync(self) -> bool {

@@ -84,7 +84,7 @@ pub use activity::{CommitTotals, QuorumActivity};
 pub use beacons::SilenceConfig;
 use calls::LeaderRequest;
 pub use clocks::CompareClock;
-pub use handover::{BeginHandover, DeposedLeader};
+pub use handover::{BeginHandover, DeposedLeader, DrainResponse};
 pub use reports::{BrokerReport, DescribeUsage, ExtendedReport, Usage};
 pub use restarts::RecentAddresses;
 use writer::Submission;

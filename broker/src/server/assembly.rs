@@ -217,8 +217,8 @@ impl RunningNode {
         if let Some(registration) = self.registration.as_ref().filter(|_| config.quorum.controlled_shutdown) {
             let mut movable = self.node.partitions.all();
             movable.retain(|partition| !partition.is_stalled() && partition.in_sync_replicas() > 1);
-            goatq_partition::begin_handover(movable).await;
-            controlled_shutdown(registration, config.quorum.election_timeout).await;
+            let drains = goatq_partition::begin_handover(movable).await;
+            controlled_shutdown(registration, drains, config.quorum.election_timeout).await;
         }
         controller.resign(QUORUM_HANDOVER_TIMEOUT.max(config.quorum.election_timeout)).await;
     }

@@ -89,7 +89,8 @@ impl Command for ElectLeaders {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct ElectLongest {
     pub request: ElectLeaders,
-    /// The replicas that an unclean election passes over, as topic id, partition and broker.
+    /// The replicas that the election passes over, as topic id, partition and broker. An unclean election still elects
+    /// one that has all committed records.
     pub shorter: BTreeSet<(Uuid, i32, i32)>,
 }
 
@@ -161,7 +162,7 @@ impl ElectionBatch<'_, '_> {
         let marks = change.marks().clone();
         let is_candidate = |replica| {
             let is_eligible = partition.isr.contains(&replica) || partition.elr.contains(&replica);
-            let is_complete = is_eligible && !marks.is_crashed(replica);
+            let is_complete = election_type == ElectionType::Unclean && is_eligible && !marks.is_crashed(replica);
             brokers.may_lead(replica) && (is_complete || !self.shorter.contains(&(topic.id, index, replica)))
         };
         change.elect(is_candidate, election_type);

@@ -18,12 +18,14 @@ use crate::{
         BalanceSchedule, BalanceSettings, DueWork, LeaderRacks, Limits, Load, Plan, ReplicaChange,
         own_moves::{Cancellation, OwnMoves},
         plan_safely,
+        put_off::PutOffElections,
         safeguards::{Cause, Hold, Safeguards},
     },
     decide::{
         elect_leaders::{ElectLeaders, Election},
         maintenance::VacateBrokers,
         reassign::{AlterPartitionReassignments, PlannedReassignments, Reassignments, Target},
+        successors::HandoverCause,
     },
     image::{ConfigKind, MetadataImage, SharedImage},
     raft::disk::blocking,
@@ -39,6 +41,7 @@ struct Balancer {
     schedule: BalanceSchedule,
     /// What the last plan held back, so that retries add no log lines.
     holds: Vec<Hold>,
+    put_off: PutOffElections,
 }
 
 /// The outcome of one round of planning.
@@ -94,6 +97,7 @@ impl Controller {
                     true => balancer.schedule.next_wakeup(&settings, self.running.started.elapsed()),
                     false => self.running.started.elapsed() + BalanceSchedule::ACTIVE_INTERVAL,
                 };
+                wake = wake.min(balancer.put_off.retry_at().unwrap_or(Duration::MAX));
             } else if balancer.take().is_some() {
                 *self.running.reports.lock() = Reports::default();
             }
@@ -122,9 +126,11 @@ impl Controller {
                 Err(error) => tracing::debug!(%error, "failed to move leaderships off brokers in maintenance"),
             }
         }
+        let put_off = balancer.put_off.take_due(self.running.started.elapsed());
         // An unreachable broker would get back the leaderships that it has just given up.
-        if due.leaders && self.unreachable_leaders(image).is_empty() {
-            self.elect_preferred_leaders(None).await;
+        if (due.leaders || !put_off.is_empty()) && self.unreachable_leaders(image).is_empty() {
+            let partitions = if due.leaders { None } else { Some(by_name(image, &put_off)) };
+            self.elect_preferred_leaders(partitions, balancer, settings).await;
         }
         let own = {
             let mut own = self.running.own_moves.lock().await;
@@ -143,6 +149,9 @@ impl Controller {
             return self.cancel_moves(round.cancellations, image).await;
         }
         let submitted = self.execute_plan(&round.plan, image).await;
+        if submitted > 0 {
+            self.elect_preferred_leaders(Some(reordered(&round.plan)), balancer, settings).await;
+        }
         let is_waiting = round.is_moving || round.holds.iter().any(|hold| hold.cause == Cause::Unreported);
         balancer.schedule.planned(image, settings, submitted, is_waiting, self.running.started.elapsed());
         if !round.plan.stuck.is_empty() && !round.holds.is_empty() {
@@ -205,8 +214,6 @@ impl Controller {
         for change in accepted {
             own.started(change, is_moving(image, &change.topic, change.partition));
         }
-        drop(own);
-        self.elect_preferred_leaders(Some(reordered(plan))).await;
         // Outdated changes count too, so that the balancer plans again.
         plan.changes.len() - rejected
     }
@@ -262,20 +269,36 @@ impl Controller {
     }
 
     /// Runs preferred leader elections for these partitions, or for all if `None`.
-    async fn elect_preferred_leaders(&self, partitions: Option<Vec<(ByteString, Vec<i32>)>>) {
+    async fn elect_preferred_leaders(
+        &self,
+        partitions: Option<Vec<(ByteString, Vec<i32>)>>,
+        balancer: &mut Balancer,
+        settings: &BalanceSettings,
+    ) {
         if partitions.as_ref().is_some_and(Vec::is_empty) {
             return;
         }
-        match self.submit_with_handover(ElectLeaders { election: Election::Preferred, partitions }).await {
-            Ok(results) => {
+        let request = ElectLeaders { election: Election::Preferred, partitions };
+        match self.elect_with_handover(request, HandoverCause::AutomaticElection).await {
+            Ok((results, passed_over)) => {
                 let elected = results.iter().filter(|(_, _, result)| result.is_ok()).count();
                 if elected > 0 {
                     tracing::info!(partitions = elected, "elected preferred leaders");
                 }
+                if !passed_over.is_empty() {
+                    let partitions = passed_over.len();
+                    tracing::info!(partitions, "put off the election of preferred leaders that lag; retrying later");
+                }
+                let put_off = passed_over.into_iter().map(|(topic_id, index, _)| (topic_id, index));
+                balancer.put_off.attempted(put_off, settings.leader_interval, self.running.started.elapsed());
             }
             Err(error) => tracing::debug!(%error, "preferred leader election failed"),
         }
     }
+}
+
+fn by_name(image: &MetadataImage, partitions: &BTreeSet<(Uuid, i32)>) -> Vec<(ByteString, Vec<i32>)> {
+    partitions.iter().filter_map(|(id, index)| Some((image.topics.by_id(id)?.name.clone(), vec![*index]))).collect()
 }
 
 fn is_moving(image: &MetadataImage, topic: &str, index: i32) -> bool {

@@ -47,6 +47,7 @@ use crate::{
         remote::{ChangeRemoteLog, RemoveRemoteLogs, SwapStoreAnnotation},
         settings::ReportSettings,
         sqs::SwapSqsValue,
+        successors::AfterDrain,
         syncs::ConfirmSyncs,
         tokens::{AlterToken, CreateToken, RemoveExpiredTokens},
         topics::{CreateTopics, DeleteTopics},
@@ -123,7 +124,16 @@ impl LeaderRequest for BrokerHeartbeat {
     type Answer = Result<HeartbeatOutcome, UnknownBroker>;
 
     async fn answer(self, controller: &Controller) -> Result<Self::Answer, SubmitError> {
-        controller.handle_heartbeat(self).await
+        controller.handle_heartbeat(self, Vec::new()).await
+    }
+}
+
+impl LeaderRequest for AfterDrain<BrokerHeartbeat> {
+    const NAME: &'static str = BrokerHeartbeat::NAME;
+    type Answer = Result<HeartbeatOutcome, UnknownBroker>;
+
+    async fn answer(self, controller: &Controller) -> Result<Self::Answer, SubmitError> {
+        controller.handle_heartbeat(self.request, self.drains).await
     }
 }
 
@@ -171,13 +181,15 @@ macro_rules! calls {
 
         /// Whether the named call is an urgent command.
         pub(crate) fn is_urgent(name: &str) -> bool {
-            name == RegisterBroker::NAME
+            [RegisterBroker::NAME, AlterPartition::NAME].contains(&name)
                 || [$((stringify!($command), <$command as Command>::IS_URGENT)),*].contains(&(name, true))
         }
 
         /// Dispatches another node's call by name.
         async fn dispatch_call(controller: &Controller, call: &LeaderCall) -> Result<Bytes, SubmitError> {
             match &*call.name {
+                AlterPartition::NAME => handle_json::<AfterDrain<AlterPartition>>(controller, &call.body).await,
+                BrokerHeartbeat::NAME => handle_json::<AfterDrain<BrokerHeartbeat>>(controller, &call.body).await,
                 $(<$command as LeaderRequest>::NAME => handle_json::<$command>(controller, &call.body).await,)*
                 $(<$other as LeaderRequest>::NAME => handle_json::<$other>(controller, &call.body).await,)*
                 #[cfg(feature = "planted")]
@@ -196,11 +208,11 @@ calls! {
     AlterToken, CreateToken, RemoveExpiredTokens, RecordBackup,
     ConfigureWithOwner, SetMirrorOwner, SwapSqsValue,
     ChangeMirror, CreateMirror,
-    AllocateProducerIds, AlterPartition, AssignDirectories, ChangeBroker, CreateAcls,
+    AllocateProducerIds, AssignDirectories, ChangeBroker, CreateAcls,
     DeleteAcls, DeleteTopics, ElectLongest, ReportLosses, UnregisterBroker;
     AlterConfigs, IncrementalAlterConfigs, CompareClock, CreatePartitions, CreateTopics, DescribeUsage, ReadSnapshot,
     AlterPartitionReassignments, BeginHandover, ConfirmSyncs, ElectLeaders, ExtendedReport,
-    AddVoter, Announce, BrokerHeartbeat, Describe, DescribeFormat, ForgetNode, LogDiverged, ProbeLog,
+    AddVoter, Announce, Describe, DescribeFormat, ForgetNode, LogDiverged, ProbeLog,
     DescribeSettings, Identify, ReportSettings,
     BeaconCall, ConfirmLoss, RegisterBroker, RemoveVoter, RequestStop, Superseded, UpdateFeatures, WantHeartbeat
 }

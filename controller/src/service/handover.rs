@@ -2,6 +2,7 @@
 //!
 //! The command is decided again after each drain, and is committed once it deposes no leader that was not asked to drain.
 //! A leader that proposes the change itself, because it stops or completes a reassignment, drains without being asked.
+//! Either way it reports the followers that lack records, and those [are passed over](crate::decide::successors).
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -9,14 +10,20 @@ use std::{
     time::Duration,
 };
 
-use futures_util::future::{BoxFuture, join, join_all};
+use futures_util::future::{BoxFuture, FutureExt, join, join_all};
 use goatq_protocol::Uuid;
 use serde::{Deserialize, Serialize};
-use tokio::{sync::RwLock, time::timeout};
+use tokio::sync::RwLock;
 
 use super::{Controller, SubmitError, calls::LeaderRequest};
 use crate::{
-    decide::{Command, Context, Decision, elect_leaders::ElectLeaders, syncs::ConfirmSyncs},
+    decide::{
+        Command, Context, Decision,
+        alter_partition::AlterPartition,
+        elect_leaders::{ElectLeaders, ElectLongest, ElectedLeaders},
+        successors::{AfterDrain, HandoverCause, IncompleteDrain},
+        syncs::ConfirmSyncs,
+    },
     format::Gate,
     raft::guard::NodeClient,
     record::MetadataRecord,
@@ -25,7 +32,11 @@ use crate::{
 /// How long a change waits for a drain. The leaders that are done hold their producers meanwhile, for at most twice this.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
-type HandoverListener = Box<dyn Fn(BeginHandover) -> BoxFuture<'static, ()> + Send + Sync>;
+/// Drains the partitions for at most the given time.
+type HandoverListener = Box<dyn Fn(BeginHandover, Duration) -> BoxFuture<'static, Vec<IncompleteDrain>> + Send + Sync>;
+
+/// Preferred replicas whose election does not take place, as topic id, partition and broker.
+type PassedOver = BTreeSet<(Uuid, i32, i32)>;
 
 #[derive(Default)]
 pub(super) struct Handovers {
@@ -48,25 +59,57 @@ pub struct DeposedLeader {
     pub leader_epoch: i32,
     /// The leader that the broker will follow, unless it loses its replica.
     pub successor: Option<i32>,
+    /// Absent in release 0.7.
+    #[serde(default)]
+    pub cause: Option<HandoverCause>,
+}
+
+/// The response to [`BeginHandover`].
+#[doc(hidden)]
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(untagged)]
+pub enum DrainResponse {
+    Reports(Vec<IncompleteDrain>),
+    /// From or to release 0.7: whether the drain has ended in time.
+    InTime(bool),
 }
 
 impl LeaderRequest for BeginHandover {
     const NAME: &'static str = "BeginHandover";
-    /// Whether the drain has ended in time.
-    type Answer = bool;
+    type Answer = DrainResponse;
 
-    async fn answer(self, controller: &Controller) -> Result<bool, SubmitError> {
-        let Some(drain) = controller.running.handovers.listener.get() else { return Ok(true) };
-        Ok(timeout(DRAIN_TIMEOUT, drain(self)).await.is_ok())
+    async fn answer(self, controller: &Controller) -> Result<DrainResponse, SubmitError> {
+        let Some(drain) = controller.running.handovers.listener.get() else { return Ok(DrainResponse::InTime(true)) };
+        let takes_reports = self.0.iter().all(|it| it.cause.is_some());
+        let reports = drain(self, DRAIN_TIMEOUT).await;
+        Ok(if takes_reports { DrainResponse::Reports(reports) } else { DrainResponse::InTime(reports.is_empty()) })
     }
 }
 
 impl LeaderRequest for ElectLeaders {
     const NAME: &'static str = "ElectLeaders";
+    type Answer = ElectedLeaders;
+
+    async fn answer(self, controller: &Controller) -> Result<ElectedLeaders, SubmitError> {
+        Ok(controller.elect_with_handover(self, HandoverCause::OperatorElection).await?.0)
+    }
+}
+
+impl LeaderRequest for AlterPartition {
+    const NAME: &'static str = "AlterPartition";
     type Answer = <Self as Command>::Response;
 
     fn answer(self, controller: &Controller) -> impl Future<Output = Result<Self::Answer, SubmitError>> + Send {
-        controller.submit_with_handover(self)
+        AfterDrain { request: self, drains: Vec::new() }.answer(controller)
+    }
+}
+
+impl LeaderRequest for AfterDrain<AlterPartition> {
+    const NAME: &'static str = AlterPartition::NAME;
+    type Answer = <Self as Command>::Response;
+
+    fn answer(self, controller: &Controller) -> impl Future<Output = Result<Self::Answer, SubmitError>> + Send {
+        controller.submit_once_formed(self).boxed()
     }
 }
 
@@ -83,7 +126,8 @@ impl LeaderRequest for ConfirmSyncs {
 /// Carries out a command, or else returns the request for each leader that it would depose.
 #[derive(Clone)]
 struct UnlessDeposing<C> {
-    command: C,
+    command: AfterDrain<C>,
+    cause: HandoverCause,
     /// The partitions that need no further drain.
     drained: BTreeSet<(Uuid, i32)>,
 }
@@ -109,6 +153,7 @@ impl<C: Command> Command for UnlessDeposing<C> {
                     partition: change.partition_id,
                     leader_epoch: before.leader_epoch,
                     successor: stays.then_some(change.leader),
+                    cause: Some(self.cause),
                 });
             }
         }
@@ -131,43 +176,133 @@ impl Controller {
         &self,
         command: C,
     ) -> BoxFuture<'_, Result<C::Response, SubmitError>> {
+        let change = self.hand_over(HandoverCause::Departure, move |_| command.clone());
+        change.map(|result| Ok(result?.0)).boxed()
+    }
+
+    /// Runs elections after a drain. Also returns those that a leader has declined, because its successor lags.
+    pub(super) fn elect_with_handover(
+        &self,
+        request: ElectLeaders,
+        cause: HandoverCause,
+    ) -> BoxFuture<'_, Result<(ElectedLeaders, PassedOver), SubmitError>> {
+        self.hand_over(cause, move |shorter| ElectLongest { request: request.clone(), shorter: shorter.clone() })
+    }
+
+    fn hand_over<C: Command>(
+        &self,
+        cause: HandoverCause,
+        command_without: impl Fn(&PassedOver) -> C + Send + 'static,
+    ) -> BoxFuture<'_, Result<(C::Response, PassedOver), SubmitError>> {
         Box::pin(async move {
             drop(self.running.handovers.order.write().await);
-            let mut command = UnlessDeposing { command, drained: BTreeSet::new() };
-            let mut deposed = match self.submit_once_formed(command.clone()).await? {
-                Ok(response) => return Ok(response),
+            let mut passed_over = PassedOver::new();
+            let command = AfterDrain { request: command_without(&passed_over), drains: Vec::new() };
+            let mut change = UnlessDeposing { command, cause, drained: BTreeSet::new() };
+            let mut deposed = match self.submit_once_formed(change.clone()).await? {
+                Ok(response) => return Ok((response, passed_over)),
                 Err(deposed) => deposed,
             };
             let controller = self.clone();
             // Producers now wait for the change, so it goes on even if the caller gives up.
-            let change = tokio::spawn(async move {
+            let task = tokio::spawn(async move {
                 loop {
                     let place = controller.running.handovers.order.read().await;
-                    command.drained.extend(deposed.values().flat_map(|it| &it.0).map(|it| (it.topic_id, it.partition)));
-                    join_all(deposed.into_iter().map(|(leader, request)| controller.drain(leader, request))).await;
+                    let all =
+                        join_all(deposed.iter().map(|(leader, request)| controller.drain(*leader, request))).await;
+                    for (request, reports) in deposed.values().zip(all) {
+                        change.drained.extend(request.0.iter().map(|it| (it.topic_id, it.partition)));
+                        passed_over.extend(declined(request, cause, reports.as_deref()));
+                        // An election that takes place is for the preferred replica alone.
+                        if cause == HandoverCause::Departure {
+                            change.command.drains.extend(reports.unwrap_or_default());
+                        }
+                    }
+                    change.command.request = command_without(&passed_over);
                     // The first poll queues the command.
-                    match join(controller.submit_here(command.clone()), async move { drop(place) }).await.0? {
-                        Ok(response) => return Ok(response),
+                    match join(controller.submit_here(change.clone()), async move { drop(place) }).await.0? {
+                        Ok(response) => return Ok((response, passed_over)),
                         Err(others) => deposed = others,
                     }
                 }
             });
-            change.await.unwrap_or(Err(SubmitError::Stopped))
+            task.await.unwrap_or(Err(SubmitError::Stopped))
         })
     }
 
-    async fn drain(&self, leader: u64, request: BeginHandover) {
-        let is_drained = if leader == *self.running.raft.node_id() {
-            request.answer(self).await == Ok(true)
+    /// Returns `None` if it is unknown what the leader's followers have.
+    async fn drain(&self, leader: u64, request: &BeginHandover) -> Option<Vec<IncompleteDrain>> {
+        let response = if leader == *self.running.raft.node_id() {
+            request.clone().answer(self).await.ok()
         } else if let Some(node) = self.running.members.get(leader) {
             let transport = &*self.running.transport;
             let client = NodeClient { transport, target: leader, node: &node, timeout: DRAIN_TIMEOUT * 3 / 2 };
-            matches!(client.call(BeginHandover::NAME, &request).await, Ok(Some(true)))
+            client.call(BeginHandover::NAME, request).await.ok().flatten()
         } else {
-            false
+            None
         };
-        if !is_drained {
-            tracing::info!(broker = leader, "moving leaderships although their broker has not drained them in time");
+        match response {
+            Some(DrainResponse::Reports(reports)) => Some(reports),
+            Some(DrainResponse::InTime(true)) => Some(Vec::new()),
+            Some(DrainResponse::InTime(false)) | None => {
+                tracing::info!(broker = leader, "a broker has not drained its leaderships in time");
+                None
+            }
         }
+    }
+}
+
+/// Returns the successors of the leaderships that stay where they are.
+fn declined(request: &BeginHandover, cause: HandoverCause, reports: Option<&[IncompleteDrain]>) -> PassedOver {
+    let kept = reports.into_iter().flatten().filter(|it| it.keeps_leader);
+    let kept: BTreeSet<_> = kept.map(|it| (it.topic_id, it.partition)).collect();
+    let keeps_all = reports.is_none() && cause.keeps_leader(false);
+    let declined = request.0.iter().filter(|it| keeps_all || kept.contains(&(it.topic_id, it.partition)));
+    declined.filter_map(|it| Some((it.topic_id, it.partition, it.successor?))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{from_value, json, to_value};
+
+    use super::*;
+    use crate::liveness::BrokerHeartbeat;
+
+    fn report(partition: i32, keeps_leader: bool) -> IncompleteDrain {
+        IncompleteDrain { topic_id: Uuid::ZERO, partition, leader_epoch: 4, ends: vec![(2, 10), (3, 20)], keeps_leader }
+    }
+
+    #[test]
+    fn only_an_automatic_election_is_put_off_without_a_report() {
+        let deposed = |partition| DeposedLeader {
+            topic_id: Uuid::ZERO,
+            partition,
+            leader_epoch: 4,
+            successor: Some(2),
+            cause: None,
+        };
+        let request = BeginHandover(Vec::from([0, 1, 2].map(deposed)));
+        let reports = [report(0, false), report(1, true)];
+        let partitions = |cause, reports| Vec::from_iter(declined(&request, cause, reports).into_iter().map(|it| it.1));
+        assert_eq!(partitions(HandoverCause::AutomaticElection, Some(&reports[..])), [1]);
+        assert_eq!(partitions(HandoverCause::AutomaticElection, None), [0, 1, 2]);
+        assert!(partitions(HandoverCause::OperatorElection, None).is_empty());
+    }
+
+    #[test]
+    fn release_0_7_and_this_one_read_each_other() {
+        let beat =
+            BrokerHeartbeat { id: 1, epoch: 7, directories: Some(vec![Uuid::from_u128(9)]), ..Default::default() };
+        let extended = to_value(AfterDrain { request: beat.clone(), drains: vec![report(0, false)] }).unwrap();
+        assert_eq!(from_value::<BrokerHeartbeat>(extended.clone()).unwrap(), beat);
+        assert_eq!(from_value::<AfterDrain<BrokerHeartbeat>>(extended).unwrap().drains, [report(0, false)]);
+        assert_eq!(from_value::<AfterDrain<BrokerHeartbeat>>(to_value(&beat).unwrap()).unwrap().request, beat);
+
+        let old = json!([{ "topic_id": Uuid::ZERO, "partition": 0, "leader_epoch": 4, "successor": 2 }]);
+        assert_eq!(from_value::<BeginHandover>(old).unwrap().0[0].cause, None);
+        assert_eq!(to_value(DrainResponse::InTime(true)).unwrap(), json!(true));
+        assert!(matches!(from_value(json!(false)).unwrap(), DrainResponse::InTime(false)));
+        let reports = to_value(DrainResponse::Reports(vec![report(0, true)])).unwrap();
+        assert!(matches!(from_value(reports).unwrap(), DrainResponse::Reports(it) if it == [report(0, true)]));
     }
 }

@@ -15,6 +15,7 @@ use crate::{
     decide::{
         brokers::{BrokerChange, ChangeBroker, UnknownBroker, registered},
         fencing::absent_successors,
+        successors::{AfterDrain, IncompleteDrain},
     },
     image::MetadataImage,
     liveness::{BrokerHeartbeat, HeartbeatOutcome, change},
@@ -37,10 +38,20 @@ impl Controller {
         &self,
         beat: BrokerHeartbeat,
     ) -> Result<Result<HeartbeatOutcome, UnknownBroker>, SubmitError> {
+        self.heartbeat_after_drain(beat, Vec::new()).await
+    }
+
+    /// Like [`Self::heartbeat`], with the reports that choose the successors in a controlled shutdown.
+    #[doc(hidden)]
+    pub async fn heartbeat_after_drain(
+        &self,
+        beat: BrokerHeartbeat,
+        drains: Vec<IncompleteDrain>,
+    ) -> Result<Result<HeartbeatOutcome, UnknownBroker>, SubmitError> {
         if u64::try_from(beat.id) == Ok(*self.running.raft.node_id()) {
             *self.running.beacons.broker_epoch.lock() = Some(beat.epoch);
         }
-        self.call(beat).await
+        self.call(AfterDrain { request: beat, drains }).await
     }
 
     /// Has Raft send heartbeats whenever this node leads, until the controller stops.
@@ -125,6 +136,7 @@ impl Controller {
     pub(super) fn handle_heartbeat(
         &self,
         beat: BrokerHeartbeat,
+        drains: Vec<IncompleteDrain>,
     ) -> BoxFuture<'_, Result<Result<HeartbeatOutcome, UnknownBroker>, SubmitError>> {
         Box::pin(async move {
             if !self.running.is_leader() {
@@ -175,8 +187,8 @@ impl Controller {
             // At most two transitions: controlled shutdown, then fencing.
             for _ in 0..2 {
                 let Some(change_now) = next else { break };
-                let command = ChangeBroker { id: beat.id, epoch: beat.epoch, change: change_now };
-                if let Err(unknown) = self.submit_here(command).await? {
+                let request = ChangeBroker { id: beat.id, epoch: beat.epoch, change: change_now };
+                if let Err(unknown) = self.submit_here(AfterDrain { request, drains: drains.clone() }).await? {
                     return Ok(Err(unknown));
                 }
                 let image = self.image();

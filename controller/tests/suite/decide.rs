@@ -8,6 +8,7 @@ mod periods;
 mod print;
 mod properties;
 mod script;
+mod successors;
 
 #[test]
 fn scripts() {

@@ -1,7 +1,7 @@
 //! The broker lifecycle: registration, heartbeats and controlled shutdown.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use goatq_controller::Controller;
@@ -9,11 +9,12 @@ use goatq_controller::decide::alter_partition::AlterPartition;
 use goatq_controller::decide::brokers::{RegisterBroker, RegisterBrokerError, UnknownBroker};
 use goatq_controller::decide::directories::{AssignDirectories, PlacedReplica};
 use goatq_controller::decide::losses::{ReportLosses, ShortReplica};
+use goatq_controller::decide::successors::{HandoverCause, IncompleteDrain};
 use goatq_controller::image::{MetadataImage, PartitionImage};
 use goatq_controller::liveness::{BrokerHeartbeat, HeartbeatOutcome};
 use goatq_controller::service::{BeginHandover, DeposedLeader, SubmitError};
 use goatq_partition::directories::Directories;
-use goatq_partition::{PartitionRegistry, begin_handover_to};
+use goatq_partition::{PartitionRegistry, PlannedHandover, begin_handover_to};
 use goatq_runtime::backoff::ExponentialBackoff;
 use goatq_runtime::telemetry::health::{Health, Phase};
 use goatq_runtime::threads::offload::Offload;
@@ -46,8 +47,8 @@ pub struct Registration {
     interval: Duration,
     directories: Arc<Directories>,
     epoch: Arc<AtomicI64>,
-    /// Set permanently when shutdown begins; every later heartbeat requests shutdown.
-    shutting_down: Arc<AtomicBool>,
+    /// Set when shutdown begins. Every later heartbeat requests shutdown, with these reports.
+    shutting_down: Arc<OnceLock<Vec<IncompleteDrain>>>,
 }
 
 /// A replica that lost acknowledged records, with its log, which keeps a loss marker until the controller has been
@@ -122,18 +123,18 @@ impl Registration {
     }
 
     async fn heartbeat(&self) -> Result<Result<HeartbeatOutcome, UnknownBroker>, SubmitError> {
-        let want_shut_down = self.shutting_down.load(Ordering::Acquire);
+        let drains = self.shutting_down.get();
         let applied = self.applied.image().applied_index;
         let heartbeat = BrokerHeartbeat {
             id: self.command.id,
             epoch: self.epoch(),
             ready: true,
-            want_shut_down,
+            want_shut_down: drains.is_some(),
             applied,
             directories: Some(self.directories.online()),
             cordoned: self.directories.cordoned(),
         };
-        self.controller.heartbeat(heartbeat).await
+        self.controller.heartbeat_after_drain(heartbeat, drains.cloned().unwrap_or_default()).await
     }
 }
 
@@ -359,18 +360,23 @@ pub async fn report_later_losses(
 /// Drains the partitions whose leadership the active controller is about to move.
 pub fn serve_handovers(controller: &Controller, partitions: &Arc<PartitionRegistry>) {
     let partitions = Arc::downgrade(partitions);
-    controller.on_handover(Box::new(move |BeginHandover(requested)| {
-        let find = |DeposedLeader { topic_id, partition: index, leader_epoch, successor }| {
+    controller.on_handover(Box::new(move |BeginHandover(requested), limit| {
+        let find = |DeposedLeader { topic_id, partition: index, leader_epoch, successor, cause }| {
             let partition = partitions.upgrade()?.get_by_id(topic_id, index)?;
-            (partition.leader_epoch() == leader_epoch).then_some((partition, successor))
+            let cause = cause.unwrap_or(HandoverCause::Departure);
+            (partition.leader_epoch() == leader_epoch).then_some(PlannedHandover { partition, successor, cause })
         };
-        Box::pin(begin_handover_to(requested.into_iter().filter_map(find).collect()))
+        Box::pin(begin_handover_to(requested.into_iter().filter_map(find).collect(), limit))
     }));
 }
 
 /// Hands over every leadership that another replica can take, so that clients do not wait on a stopped broker.
-pub async fn controlled_shutdown(registration: &Registration, election_timeout: Duration) {
-    registration.shutting_down.store(true, Ordering::Release);
+pub async fn controlled_shutdown(
+    registration: &Registration,
+    drains: Vec<IncompleteDrain>,
+    election_timeout: Duration,
+) {
+    registration.shutting_down.get_or_init(|| drains);
     let handed_over = async {
         while !registration
             .heartbeat()

@@ -2,6 +2,7 @@
 
 use std::cell::Cell;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use goatq_protocol::record::{Batch, BatchHeader, split};
@@ -117,6 +118,9 @@ impl Partition {
             && self.classify_duplicate(&duplicate, &appended, mode, reserve)? == Duplicate::NewRecords
         {
             appended = append(duplicate, BatchSource::ClientReusingSequence { original: appended })?;
+        }
+        if !all_in_sync {
+            self.acknowledged_end.fetch_max(appended.last_offset + 1, Ordering::Relaxed);
         }
         let record_count = u64::try_from(header.record_count).unwrap_or(0);
         self.counts.messages_in.add(record_count);

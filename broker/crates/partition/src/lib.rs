@@ -39,7 +39,7 @@ pub mod validate;
 pub use append::{Appended, ClientAppend};
 pub use disk::{can_store, is_internal};
 pub use error::{AppendError, CommitError, InternalAppendError, LeaderError, PartitionReadError, ReplicaAppendError};
-pub use leading::handover::{LastAppend, begin_handover, begin_handover_to};
+pub use leading::handover::{LastAppend, PlannedHandover, begin_handover, begin_handover_to};
 pub use leading::{CommitRule, FetchOrigin, PartitionProposal};
 pub use partition::{Assignment, Corruption, Partition, PartitionContext, PartitionName};
 pub use permit::{AppendPermit, StagingTurn, Writer};

@@ -137,6 +137,8 @@ pub struct Partition {
     pub(crate) schema_validation: RwLock<Option<SchemaValidation>>,
     /// The last record that a handover has seen committed.
     pub(crate) drained: Mutex<Option<LastAppend>>,
+    /// The end of the last append whose producer does not wait for the commit, and so would not repeat it.
+    pub(crate) acknowledged_end: AtomicI64,
     /// When this node last ended an epoch as the leader.
     pub(crate) deposed_at: Mutex<Duration>,
     /// Whether only a mirror may append.
@@ -208,6 +210,7 @@ impl Partition {
             leader_id: AtomicI32::new(NONE),
             leader_epoch: AtomicI32::new(NONE),
             drained: Mutex::default(),
+            acknowledged_end: AtomicI64::default(),
             deposed_at: Mutex::default(),
             mirrored: AtomicBool::new(false),
             tier: tiered::Tier::default(),

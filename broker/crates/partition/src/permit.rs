@@ -38,6 +38,8 @@ pub(crate) struct Permits {
     pub(crate) is_switching: bool,
     /// The leader epoch that is being handed over.
     pub(crate) handover: Option<i32>,
+    /// The number of handovers in progress. A stop may begin during an election.
+    pub(crate) handovers: usize,
 }
 
 /// The right to change a partition's log now.

@@ -217,6 +217,10 @@ impl Maintenance {
         let elections = admin.elect_leaders(ElectionType::Preferred, &away).await?;
         let elected = elections.iter().filter(|election| election.elected).count();
         self.args.note(format!("Returned {}.", count(elected, "leadership")));
+        if elected < elections.len() {
+            let left = count(elections.len() - elected, "leadership");
+            self.args.note(format!("The brokers cannot take {left} yet. Run `goatq cluster elect-leaders` later."));
+        }
         Ok(())
     }
 }

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use goatq_controller::Controller;
 use goatq_controller::decide::alter_partition::{AlterPartition, AlterPartitionError, AlteredPartition, NewIsr};
+use goatq_controller::decide::successors::{AfterDrain, IncompleteDrain};
 use goatq_controller::durability::{Durability, Marks};
 use goatq_controller::election::Change;
 use goatq_controller::image::MetadataImage;
@@ -102,8 +103,8 @@ impl IsrUpdater {
         let log_limiter = SharedLogLimiter::default();
         while proposed.recv_many(&mut batch, MAX_PROPOSALS).await > 0 {
             keep_newest(&mut batch);
-            goatq_partition::begin_handover(self.reassigned_away(&batch)).await;
-            let responses = self.send(&batch, &log_limiter).await;
+            let drains = goatq_partition::begin_handover(self.reassigned_away(&batch)).await;
+            let responses = self.send(&batch, drains, &log_limiter).await;
             let is_refused = responses.iter().all(|response| *response == IsrResponse::Ineligible);
             if responses.contains(&IsrResponse::Unanswered) {
                 sleep(RETRY_BACKOFF).await;
@@ -141,7 +142,12 @@ impl IsrUpdater {
     }
 
     /// Sends the proposals to the controller and returns the results in the same order.
-    async fn send(&self, batch: &[PartitionProposal], log_limiter: &SharedLogLimiter) -> Vec<IsrResponse> {
+    async fn send(
+        &self,
+        batch: &[PartitionProposal],
+        drains: Vec<IncompleteDrain>,
+        log_limiter: &SharedLogLimiter,
+    ) -> Vec<IsrResponse> {
         let no_responses = || vec![IsrResponse::Unanswered; batch.len()];
         let Some(broker) = self.applied.image().brokers.get(self.node_id).cloned() else { return no_responses() };
         let omit_epochs = self.injected_bug.is_some_and(Planted::leaves_out_broker_epochs);
@@ -157,9 +163,9 @@ impl IsrUpdater {
                 .map(|(id, epoch)| (*id, if omit_epochs { UNKNOWN_EPOCH } else { *epoch }))
                 .collect(),
         });
-        let command =
+        let request =
             AlterPartition { broker_id: self.node_id, broker_epoch: broker.epoch, partitions: partitions.collect() };
-        match timeout(REQUEST_TIMEOUT, self.controller.submit(command)).await {
+        match timeout(REQUEST_TIMEOUT, self.controller.submit(AfterDrain { request, drains })).await {
             Ok(Ok(Ok(responses))) => responses.into_iter().map(|(_, _, result)| to_isr_response(result)).collect(),
             Ok(Ok(Err(unknown))) => {
                 log_limited!(log_limiter, warn, %unknown, "ISR update failed: the controller does not recognize this broker's registration; retrying");

@@ -1,15 +1,19 @@
 //! Keeps a change of leader from duplicating the records in flight.
 //!
 //! Every planned change starts with [`begin_handover`]: producers wait until the ISR has all records and the leadership
-//! has moved. That also spares the replicas a truncation.
+//! has moved. That also spares the replicas a truncation. If a follower does not catch up in time, the leader reports
+//! what each one has, and the controller chooses the successor by that.
 //!
 //! A leader can still be deposed with records in flight: for a fault, after a drain that took too long, or below format
 //! level 5. It then learns from its successor which records have survived, and acknowledges those.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use goatq_controller::decide::successors::{HandoverCause, IncompleteDrain};
+use goatq_controller::planted::Planted;
 use goatq_runtime::purgatory::Signal;
 use tokio::time::{sleep, timeout};
 
@@ -23,78 +27,134 @@ const SUCCESSOR_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a deposed leader waits to learn which records its successor has.
 const SUCCESSOR_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// A leadership that is to end.
+#[derive(Debug)]
+pub struct PlannedHandover {
+    pub partition: Arc<Partition>,
+    /// The leader that this replica will follow. With that, a slow third replica delays nobody.
+    pub successor: Option<i32>,
+    pub cause: HandoverCause,
+}
+
 /// Withholds the permits of a partition's producers until it is dropped.
 struct Handover {
     partition: Arc<Partition>,
     leader_epoch: i32,
     successor: Option<i32>,
+    cause: HandoverCause,
+    /// The end of the records that were written when the drain began. Some writers go on.
+    end: i64,
 }
 
 /// Holds back the producers of these partitions, and waits a limited time until their records so far are committed. The
-/// caller then has the leaderships moved. Those that stay take records again by themselves. Cancel-safe.
-pub async fn begin_handover(partitions: Vec<Arc<Partition>>) {
-    begin_handover_to(partitions.into_iter().map(|partition| (partition, None)).collect()).await;
+/// caller then has the leaderships moved, and passes the reports on. Those that stay take records again by themselves.
+/// Cancel-safe.
+pub async fn begin_handover(partitions: Vec<Arc<Partition>>) -> Vec<IncompleteDrain> {
+    let plan = |partition| PlannedHandover { partition, successor: None, cause: HandoverCause::Departure };
+    begin_handover_to(partitions.into_iter().map(plan).collect(), HANDOVER_TIMEOUT).await
 }
 
-/// Like [`begin_handover`], with each successor that this replica will follow. A slow third replica then delays nobody.
-pub async fn begin_handover_to(partitions: Vec<(Arc<Partition>, Option<i32>)>) {
-    let handovers: Vec<_> = partitions.into_iter().filter_map(Handover::begin).collect();
+/// Like [`begin_handover`], for a change that the controller has planned and delays for `limit`.
+pub async fn begin_handover_to(planned: Vec<PlannedHandover>, limit: Duration) -> Vec<IncompleteDrain> {
+    let mut handovers: Vec<_> = planned.into_iter().filter_map(Handover::begin).collect();
     if handovers.is_empty() {
-        return;
+        return Vec::new();
     }
     let drain = async move {
-        if timeout(HANDOVER_TIMEOUT, join_all(handovers.iter().map(Handover::drain))).await.is_err() {
-            tracing::info!(
-                "followers did not catch up before the leadership transfer; uncommitted records may be truncated"
-            );
-        }
+        let _ = timeout(limit, join_all(handovers.iter_mut().map(Handover::drain))).await;
+        let mut reports = Vec::new();
+        handovers.retain(|handover| {
+            let Some(report) = handover.report() else { return true };
+            let goes_on = !report.keeps_leader;
+            reports.push(report);
+            goes_on
+        });
         tokio::spawn(timeout(HANDOVER_TIMEOUT, join_all(handovers.into_iter().map(Handover::finish))));
+        reports
     };
     // It fails only if the node stops.
-    let _ = tokio::spawn(drain).await;
+    let reports = tokio::spawn(drain).await.unwrap_or_default();
+    if !reports.is_empty() {
+        tracing::info!(partitions = reports.len(), "followers did not catch up before the leadership transfer");
+    }
+    reports
 }
 
 impl Handover {
-    fn begin((partition, successor): (Arc<Partition>, Option<i32>)) -> Option<Self> {
+    fn begin(PlannedHandover { partition, successor, cause }: PlannedHandover) -> Option<Self> {
         let leader_epoch = partition.leader_epoch();
         if !partition.leads_in(leader_epoch) || partition.is_stalled() {
             return None;
         }
-        partition.permits.lock().handover = Some(leader_epoch);
-        Some(Self { partition, leader_epoch, successor })
+        let mut permits = partition.permits.lock();
+        permits.handover = Some(leader_epoch);
+        permits.handovers += 1;
+        drop(permits);
+        let end = partition.log_end_offset();
+        Some(Self { partition, leader_epoch, successor, cause, end })
     }
 
-    async fn drain(&self) {
+    async fn drain(&mut self) {
         self.partition.until_permits_return().await;
-        let last = LastAppend { offset: self.partition.log_end_offset() - 1, leader_epoch: self.leader_epoch };
+        self.end = self.partition.log_end_offset();
         tokio::select! {
             biased;
-            committed = self.partition.wait_committed(last.offset, last.leader_epoch) => {
-                if committed.is_ok() {
-                    *self.partition.drained.lock() = Some(last);
-                }
-            }
-            () = self.until_successor_has(last.offset), if self.successor.is_some() => {}
+            () = self.until_committed() => {}
+            () = self.until_successor_has_all(), if self.successor.is_some() => {}
         }
     }
 
-    async fn until_successor_has(&self, offset: i64) {
+    async fn until_committed(&self) {
+        let last = LastAppend { offset: self.end - 1, leader_epoch: self.leader_epoch };
+        if self.partition.wait_committed(last.offset, last.leader_epoch).await.is_ok() {
+            *self.partition.drained.lock() = Some(last);
+        }
+    }
+
+    async fn until_successor_has_all(&self) {
         loop {
             sleep(SUCCESSOR_CHECK_INTERVAL).await;
-            if self.partition.readable_followers(offset + 1).iter().any(|it| Some(it.node) == self.successor) {
+            if self.partition.readable_followers(self.end).iter().any(|it| Some(it.node) == self.successor) {
                 return;
             }
         }
     }
 
+    /// Returns `None` if the successor has all records, whichever follower that will be.
+    fn report(&self) -> Option<IncompleteDrain> {
+        let leader = self.partition.leader.lock();
+        let leader = leader.as_ref().filter(|leader| leader.epoch() == self.leader_epoch)?;
+        let successor_end = self.successor.map_or(leader.high_watermark(), |node| leader.received_by(node));
+        if successor_end >= self.end || self.partition.context.planted.is_some_and(Planted::hides_lagging_followers) {
+            return None;
+        }
+        // An earlier leader may have acknowledged whatever it wrote.
+        let acknowledged = self.partition.acknowledged_end.load(Ordering::Relaxed).max(leader.epoch_start());
+        let acknowledged = acknowledged.min(self.end);
+        let has_complete_follower = leader.followers_with(acknowledged).next().is_some();
+        Some(IncompleteDrain {
+            topic_id: self.partition.topic_id(),
+            partition: self.partition.index(),
+            leader_epoch: self.leader_epoch,
+            ends: leader.follower_ids().map(|node| (node, leader.received_by(node).min(self.end))).collect(),
+            keeps_leader: successor_end < acknowledged && self.cause.keeps_leader(has_complete_follower),
+        })
+    }
+
     async fn finish(self) {
+        self.until_committed().await;
         self.partition.until_handed_over(self.leader_epoch).await;
     }
 }
 
 impl Drop for Handover {
     fn drop(&mut self) {
-        self.partition.permits.lock().handover.take_if(|epoch| *epoch == self.leader_epoch);
+        let mut permits = self.partition.permits.lock();
+        permits.handovers -= 1;
+        if permits.handovers == 0 {
+            permits.handover = None;
+        }
+        drop(permits);
         self.partition.permits_changed.notify_waiters();
     }
 }

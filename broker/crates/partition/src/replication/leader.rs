@@ -203,6 +203,16 @@ impl Leader {
         })
     }
 
+    pub(crate) fn follower_ids(&self) -> impl Iterator<Item = i32> + '_ {
+        self.followers.keys().copied()
+    }
+
+    /// Returns the end offset of the records that a follower has, if it is in sync.
+    pub(crate) fn received_by(&self, node: i32) -> i64 {
+        let received = self.followers.get(&node).and_then(|follower| follower.received);
+        received.map_or(self.high_watermark, |end| end.max(self.high_watermark))
+    }
+
     /// Returns the log start offset that a follower last reported.
     pub fn log_start_of(&self, node: i32) -> Option<i64> {
         self.followers.get(&node).map(|follower| follower.log_start)

@@ -1,8 +1,10 @@
 //! What producers, lookups and coordinators learn when the leader changes.
 
+use goatq_controller::decide::successors::HandoverCause;
+
 use super::*;
 use crate::replication::leader::FollowerFetch;
-use crate::{Writer, begin_handover, begin_handover_to};
+use crate::{PlannedHandover, Writer, begin_handover, begin_handover_to};
 
 const PRODUCER: Writer = Writer::Producer { bytes: 1 };
 
@@ -135,15 +137,93 @@ fn the_commits_of_a_successor_do_not_count_for_an_earlier_epoch() {
     assert_eq!([5, 7].map(|epoch| partition.high_watermark_in(epoch)), [None, Some(2)]);
 }
 
+/// Leads with followers 2 and 3, which have fetched nothing yet.
+fn with_two_followers(all_in_sync: bool) -> Fixture {
+    let fixture = fixture(Durability::Fsync);
+    fixture.assign_to(NODE, 5, &[NODE, 2, 3]);
+    for value in ["a", "b"] {
+        produce_with(&fixture, value, all_in_sync);
+    }
+    fixture.sync();
+    fixture
+}
+
+fn produce_with(fixture: &Fixture, value: &str, all_in_sync: bool) {
+    let records = Some(batch(&[value]).into());
+    fixture
+        .partition
+        .append(records, append_options(all_in_sync), AppendTime::at(NOW), None, |_| true)
+        .expect("appended");
+}
+
+fn fetch_at(fixture: &Fixture, node: i32, offset: i64) {
+    let fetch = FollowerFetch { node, broker_epoch: 1, offset, log_start: 0 };
+    fixture.partition.on_follower_fetch(fetch, None, Duration::ZERO).unwrap();
+}
+
+fn plan(fixture: &Fixture, successor: i32, cause: HandoverCause) -> Vec<PlannedHandover> {
+    vec![PlannedHandover { partition: fixture.partition.clone(), successor: Some(successor), cause }]
+}
+
+const LIMIT: Duration = Duration::from_secs(1);
+
 #[tokio::test(start_paused = true)]
 async fn a_handover_waits_for_a_slow_follower_only_if_that_is_the_successor() {
-    let fixture = with_uncommitted_records();
-    fixture.assign_to(NODE, 6, &[NODE, 2, 3]);
-    let fetch = FollowerFetch { node: 2, broker_epoch: 1, offset: 2, log_start: 0 };
-    fixture.partition.on_follower_fetch(fetch, None, Duration::ZERO).unwrap();
-    for (successor, seconds) in [(2, 0), (3, 2)] {
+    let fixture = with_two_followers(false);
+    fetch_at(&fixture, 2, 2);
+    for (successor, seconds) in [(2, 0), (3, 1)] {
         let started = tokio::time::Instant::now();
-        begin_handover_to(vec![(fixture.partition.clone(), Some(successor))]).await;
+        let reports = begin_handover_to(plan(&fixture, successor, HandoverCause::Departure), LIMIT).await;
         assert_eq!(started.elapsed().as_secs(), seconds);
+        assert_eq!(reports.len() as u64, seconds);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_drain_reports_what_each_follower_has_of_the_earlier_records() {
+    let fixture = with_two_followers(false);
+    fetch_at(&fixture, 2, 1);
+    let later_write = async {
+        tokio::time::sleep(LIMIT).await;
+        produce_with(&fixture, "c", false);
+        fetch_at(&fixture, 3, 3);
+    };
+    let (reports, ()) = tokio::join!(begin_handover(vec![fixture.partition.clone()]), later_write);
+    assert_eq!(reports[0].ends, [(2, 1), (3, 2)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_stays_only_if_its_preferred_successor_would_lose_acknowledged_records() {
+    use HandoverCause::{AutomaticElection, Departure, OperatorElection};
+    // The cause, whether the producer waits for commits, the end of the other follower, and whether the leader stays.
+    let cases = [
+        (Departure, false, 2, false),
+        (OperatorElection, false, 2, true),
+        (OperatorElection, false, 1, false),
+        (OperatorElection, true, 2, false),
+        (AutomaticElection, false, 1, true),
+        (AutomaticElection, true, 2, false),
+    ];
+    for case @ (cause, all_in_sync, other_end, stays) in cases {
+        let fixture = with_two_followers(all_in_sync);
+        fetch_at(&fixture, 3, other_end);
+        let reports = begin_handover_to(plan(&fixture, 2, cause), LIMIT).await;
+        assert_eq!(reports[0].keeps_leader, stays, "{case:?}");
+        assert_eq!(fixture.partition.try_permit(PRODUCER).unwrap().is_some(), stays, "{case:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_election_is_put_off_for_the_uncommitted_records_of_an_earlier_epoch() {
+    let fixture = with_two_followers(true);
+    fixture.assign_to(NODE, 6, &[NODE, 2, 3]);
+    assert!(begin_handover_to(plan(&fixture, 2, HandoverCause::AutomaticElection), LIMIT).await[0].keeps_leader);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_election_that_is_put_off_does_not_end_the_drain_of_a_stop() {
+    let fixture = with_two_followers(false);
+    let election = begin_handover_to(plan(&fixture, 2, HandoverCause::AutomaticElection), LIMIT);
+    tokio::join!(begin_handover(vec![fixture.partition.clone()]), election);
+    assert!(fixture.partition.try_permit(PRODUCER).unwrap().is_none());
 }
