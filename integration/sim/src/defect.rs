@@ -64,6 +64,8 @@ impl Defect {
         ("restart-clears-crash-mark", Self::Node(Planted::RestartClearsCrashMark)),
         #[cfg(feature = "planted")]
         ("unfenced-comparison", Self::Node(Planted::UnfencedComparison)),
+        #[cfg(feature = "planted")]
+        ("handover-to-lagging-follower", Self::Node(Planted::HandoverToLaggingFollower)),
     ];
 
     /// Looks up a defect by name.

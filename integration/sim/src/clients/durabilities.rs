@@ -29,8 +29,19 @@ pub(crate) async fn change(shared: &Shared, topics: &[&str], rng: StdRng) {
 
 /// Sets the durability of a topic, or else the cluster's default. Returns whether that was acknowledged.
 pub(crate) async fn set(client: &mut Client, node: i32, topic: Option<&str>, value: Option<&str>) -> bool {
+    alter(client, node, topic, if topic.is_some() { "durability" } else { "log.durability" }, value).await
+}
+
+/// Like [`set`], for any config.
+pub(crate) async fn alter(
+    client: &mut Client,
+    node: i32,
+    topic: Option<&str>,
+    name: &str,
+    value: Option<&str>,
+) -> bool {
     let config = AlterableConfig {
-        name: if topic.is_some() { "durability" } else { "log.durability" }.into(),
+        name: name.into(),
         config_operation: i8::from(value.is_none()),
         value: value.map(Into::into),
     };

@@ -86,9 +86,19 @@ async fn send(shared: &Shared, client: &mut Client, place: &PartitionKey, value:
 }
 
 pub(super) async fn send_batch(client: &mut Client, node: i32, place: &PartitionKey, batch: Bytes) -> Option<i64> {
+    send_with_acks(client, node, place, batch, -1).await
+}
+
+pub(super) async fn send_with_acks(
+    client: &mut Client,
+    node: i32,
+    place: &PartitionKey,
+    batch: Bytes,
+    acks: i16,
+) -> Option<i64> {
     let data = PartitionProduceData { index: place.1, records: Some(batch.into()) };
     let topic = TopicProduceData { name: place.0.as_str().into(), partition_data: vec![data], ..Default::default() };
-    let request = ProduceRequest { acks: -1, timeout_ms: 1_000, topic_data: vec![topic], ..Default::default() };
+    let request = ProduceRequest { acks, timeout_ms: 1_000, topic_data: vec![topic], ..Default::default() };
     let response = client.request(node, &request, 9).await.ok()?;
     let partition = response.responses.first()?.partition_responses.first()?;
     (partition.error_code == 0).then_some(partition.base_offset)

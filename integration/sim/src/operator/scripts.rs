@@ -1,5 +1,6 @@
 //! Scripted runs for cases that random faults reach too rarely. Each fails unless it reaches its case.
 
+mod handover;
 mod majority;
 
 use std::path::{Path, PathBuf};
@@ -48,7 +49,7 @@ type Nodes = [i32; 3];
 type Script = (&'static str, &'static [(&'static str, &'static str)], fn(&mut Run, Nodes) -> Result<(), String>);
 
 /// This many consecutive seeds run every script.
-pub const SCRIPT_COUNT: usize = SCRIPTS.len() + majority::SCRIPTS.len();
+pub const SCRIPT_COUNT: usize = SCRIPTS.len() + majority::SCRIPTS.len() + handover::SCRIPTS.len();
 const SCRIPTS: [Script; 12] = [
     ("a restore that starts inside a batch", &[], restore_inside_a_batch),
     ("a late ISR expansion", LONG_SESSIONS, late_isr_expansion),
@@ -68,7 +69,11 @@ const SCRIPTS: [Script; 12] = [
 pub fn run_script(seed: u64, options: Options) -> (Report, String) {
     let index = (seed % SCRIPT_COUNT as u64) as usize;
     let Some(&(name, settings, script)) = SCRIPTS.get(index) else {
-        return majority::run(majority::SCRIPTS[index - SCRIPTS.len()], seed, options);
+        let index = index - SCRIPTS.len();
+        return match majority::SCRIPTS.get(index) {
+            Some(script) => majority::run(*script, seed, options),
+            None => handover::run(handover::SCRIPTS[index - majority::SCRIPTS.len()], seed, options),
+        };
     };
     let mut run = Run::idle(seed, options, NODES, DiskMode::Failing, settings);
     if settings.contains(&TIERING) {

@@ -119,7 +119,7 @@ impl Run {
         result.take().ok_or_else(|| "the client has no result".to_owned())
     }
 
-    fn new_client(&mut self) -> Client {
+    pub(super) fn new_client(&mut self) -> Client {
         Client::new(&self.shared, StdRng::seed_from_u64(self.rng.random()))
     }
 

@@ -23,7 +23,7 @@ fn first_seed(defect: &str) -> &'static str {
         "spreading-log-start" => "7",
         "foreign-clean-up" | "forget-queue-locks" | "truncation-to-high-watermark" => "6",
         "delete-unknown-logs" => "18",
-        "unreachable-controller" => "20",
+        "unreachable-controller" | "handover-to-lagging-follower" => "20",
         "one-sync-commits" => "12",
         "stale-controller" => "25",
         "lead-without-comparison" => "13",

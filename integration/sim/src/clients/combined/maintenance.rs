@@ -26,7 +26,7 @@ pub(crate) async fn run(ledger: &Ledger) {
     .await;
 }
 
-fn request(ids: &str) -> IncrementalAlterConfigsRequest {
+pub(crate) fn request(ids: &str) -> IncrementalAlterConfigsRequest {
     let config = AlterableConfig { name: "balancer.maintenance".into(), config_operation: 0, value: Some(ids.into()) };
     let resource = AlterConfigsResource { resource_type: 4, resource_name: "".into(), configs: vec![config] };
     IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false }

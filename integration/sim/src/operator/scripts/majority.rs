@@ -30,24 +30,27 @@ const RECORD: Value = Value { producer: 7, number: 7 };
 const OFFSET: i64 = 2;
 /// A replica that would lead too early does so within this time, even if a request of its own times out first.
 const ELECTION_TIME: Duration = Duration::from_secs(3);
+const MAX_LAG: Duration = Duration::from_secs(30);
 /// A crash loses an unsynced write about every second time.
 const MAX_CRASH_DRAWS: usize = 100;
 
 /// A name, the first leader and the steps.
 type Script = (&'static str, i32, fn(&mut Run) -> Result<(), String>);
 
-pub(super) const SCRIPTS: [Script; 6] = [
+pub(super) const SCRIPTS: [Script; 8] = [
     ("two disks of three are held back", THIRD, two_held_disks),
     ("a leader loses what it has acknowledged", SLOW, lone_return),
     ("a clean restart after a crash", THIRD, clean_restart),
     ("a deposed leader commits with a stale follower", THIRD, stale_commit),
     ("an empty disk in a comparison", THIRD, empty_disk),
     ("a crash after a change to fsync", THIRD, change_to_fsync),
+    ("an unclean election waits for a comparison", THIRD, unclean_election_waits),
+    ("an unclean election follows the wait", THIRD, unclean_election_follows),
 ];
 
 pub(super) fn run((name, leader, script): Script, seed: u64, options: Options) -> (Report, String) {
     let mut run = Run::assemble(StdRng::seed_from_u64(seed), options, THIRD, VOTER, DiskMode::Failing);
-    run.configure(&[NO_CHECKPOINTS[0], ("replica.lag.time.max.ms", "30000")]);
+    run.configure(&[NO_CHECKPOINTS[0], ("replica.lag.time.max.ms", &MAX_LAG.as_millis().to_string())]);
     let outcome = prepare(&mut run, leader).and_then(|()| script(&mut run)).and_then(|()| finish(&mut run));
     (Report::new(seed, &run.shared, run.sim.elapsed(), 1, outcome), name.to_owned())
 }
@@ -110,6 +113,31 @@ fn change_to_fsync(run: &mut Run) -> Result<(), String> {
     ensure(run.client(change)?, "the change has failed")?;
     return_alone(run)?;
     recover_with_second(run)
+}
+
+fn unclean_election_waits(run: &mut Run) -> Result<(), String> {
+    allow_unclean_elections(run)?;
+    lone_return(run)
+}
+
+/// The other replicas stay down, so the record is given up.
+fn unclean_election_follows(run: &mut Run) -> Result<(), String> {
+    allow_unclean_elections(run)?;
+    commit_without_slow_disk(run)?;
+    return_alone(run)?;
+    run.invariants.clear();
+    ensure(!run.wait_until(MAX_LAG - ELECTION_TIME * 2, has_leader)?, "the election has not waited")?;
+    ensure(run.wait_until(ELECTION_TIME * 2, has_leader)?, "no election has followed the wait")?;
+    run.shared.history.borrow_mut().acked.values_mut().for_each(|acked| acked.retain(|value, _| *value != RECORD));
+    run.start_one(SECOND);
+    run.start_one(THIRD);
+    Ok(())
+}
+
+fn allow_unclean_elections(run: &mut Run) -> Result<(), String> {
+    let name = "unclean.leader.election.enable";
+    let change = async move |mut client| durabilities::alter(&mut client, VOTER, Some(LOAD), name, Some("true")).await;
+    ensure(run.client(change)?, "the change has failed")
 }
 
 /// The slow replica acknowledges the record and loses it. The second gets it only after the slow one has asked for its
