@@ -310,7 +310,8 @@ impl RetainRules<'_> {
         if retained == 0 {
             return Ok(must_retain.then(|| if header.record_count == 0 { batch.clone() } else { batch.emptied() }));
         }
-        tombstones &= matches!(self.selection, Selection::Latest(_));
+        // A tombstone beyond the map has yet to remove its key's earlier values. A marker's data is gone already.
+        tombstones &= matches!(self.selection, Selection::Latest(map) if map.latest() >= Some(header.last_offset()));
         let expires = self.expired_ms.is_some() && (tombstones || (discard && header.is_control()));
         let set_horizon = expires && header.delete_horizon_ms().is_none();
         let complete = header.record_count == retained;
