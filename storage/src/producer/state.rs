@@ -301,6 +301,12 @@ impl ProducerState {
         state
     }
 
+    /// Forgets which transactions are open, but keeps their producers.
+    pub(crate) fn forget_transactions(&mut self) {
+        self.open.clear();
+        self.producers.values_mut().for_each(|producer| producer.txn_first_offset = None);
+    }
+
     /// Returns a copy that no account is charged for.
     pub(crate) fn uncharged_copy(&self) -> ProducerState {
         ProducerState {

@@ -15,6 +15,7 @@ use crate::replication::follower::{
     BatchSpan, FetchPosition, FetchRejection, Follower, Halt, Progress, ReplicaLog, Step, WouldBlock,
 };
 use crate::replication::log_end::{DivergedStep, Divergence};
+use crate::tiered::RemoteProducers;
 use crate::{LogEnd, Partition, ReplicaAppendError};
 
 /// Adapts a log for the replication state machines.
@@ -229,14 +230,16 @@ impl Partition {
     }
 
     /// Appends another replica's batches, which continue a log that ends at `end` with `last_epoch`. A log that ends
-    /// below `start` restarts there. Returns false if this replica leads, or if its log has changed. Blocks.
+    /// below `start` restarts there. If the object store has the records before `start`, the log restarts after their
+    /// segment, with its producers and without the batches. Returns false while those producers are loading, if this
+    /// replica leads, or if its log has changed. Blocks.
     #[doc(hidden)]
     pub fn append_restored(
         &self,
         end: i64,
         last_epoch: Option<i32>,
         start: i64,
-        batches: Vec<Batch>,
+        mut batches: Vec<Batch>,
         now_ms: i64,
     ) -> Result<bool, ReplicaAppendError> {
         let _follower = self.follower.lock();
@@ -245,9 +248,16 @@ impl Partition {
             return Ok(false);
         }
         if start > end {
-            log.truncate_fully_and_start_at(start)?;
+            match self.remote_producers(start) {
+                RemoteProducers::Loading => return Ok(false),
+                RemoteProducers::Loaded { end_offset, snapshot } => {
+                    log.restart_with_producers(end_offset, &snapshot)?;
+                    batches.clear();
+                }
+                RemoteProducers::Unknown => log.truncate_fully_and_start_at(start)?,
+            }
             if batches.is_empty() {
-                self.publish(Some(start));
+                self.publish(Some(log.log_start_offset()));
                 self.restart_durable();
                 return Ok(true);
             }

@@ -1,5 +1,7 @@
 //! A partition whose oldest records are in the object store. [`crate::remote`] has the offsets and the invariants.
 
+mod producers;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
@@ -11,6 +13,7 @@ use goatq_storage::log::{Batches, TimestampOffset};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
 
+pub(crate) use self::producers::RemoteProducers;
 use crate::fetch::planner::ReadRange;
 use crate::remote::RemoteLog;
 use crate::replication::follower::{FetchPosition, FetchRejection, Step};
@@ -33,6 +36,7 @@ pub struct Tier {
     pub source_start: AtomicI64,
     /// The last log start offset that this follower took from its leader. The metadata may bring it later.
     pub(crate) leader_start: AtomicI64,
+    producer_load: Mutex<Option<producers::Load>>,
 }
 
 impl From<ObjectError> for PartitionReadError {
@@ -191,15 +195,16 @@ impl Partition {
     }
 
     /// Keeps the remote records when a replica that lacks some of them is elected: its log restarts where they end.
-    /// Call before [`Self::assign`]. Blocks.
+    /// Returns false while their producers are loading. After that or an error, the replica neither leads nor follows,
+    /// and must not be assigned until a retry succeeds. Call before [`Self::assign`]. Blocks.
     ///
     /// # Errors
-    /// The disk lacks room. The replica neither leads nor follows, and must not be assigned until a retry succeeds.
-    pub fn adopt_remote(&self, assignment: &Assignment<'_>) -> Result<(), LogError> {
+    /// The disk lacks room.
+    pub fn adopt_remote(&self, assignment: &Assignment<'_>) -> Result<bool, LogError> {
         let is_elected = assignment.leader == self.context.node_id && assignment.leader_epoch > self.leader_epoch();
-        let Some(remote) = self.remote() else { return Ok(()) };
+        let Some(remote) = self.remote() else { return Ok(true) };
         if !is_elected {
-            return Ok(());
+            return Ok(true);
         }
         let mut follower = self.follower.lock();
         let log = self.log();
@@ -208,25 +213,32 @@ impl Partition {
             self.local_epoch_at(end - 1).zip(remote.epoch_at(end - 1)).is_some_and(|(own, remote)| own != remote);
         let has_diverged = differs && log.latest_epoch() < Some(assignment.unclean_epoch);
         if log.log_end_offset() >= end && !has_diverged {
-            return Ok(());
+            return Ok(true);
         }
-        tracing::warn!(partition = ?self, local_end = log.log_end_offset(), remote_end = end, "the new leader lacks records that are in the object store; continuing the log after them");
         self.is_leader.store(false, Ordering::Release);
         (*follower, *self.leader.lock()) = (None, None);
+        let snapshot = match self.remote_producers(end) {
+            RemoteProducers::Loading => return Ok(false),
+            RemoteProducers::Loaded { snapshot, .. } => Some(snapshot),
+            RemoteProducers::Unknown => None,
+        };
+        tracing::warn!(partition = ?self, local_end = log.log_end_offset(), remote_end = end, "the new leader lacks records that are in the object store; continuing the log after them");
         self.save_before_truncation(end);
-        if let Err(error) =
-            log.give_up_committed(end).map_err(LogError::from).and_then(|()| log.truncate_fully_and_start_at(end))
-        {
+        let restart = |()| match snapshot {
+            Some(snapshot) => log.restart_without_markers(end, &snapshot),
+            None => log.truncate_fully_and_start_at(end),
+        };
+        if let Err(error) = log.give_up_committed(end).map_err(LogError::from).and_then(restart) {
             // A retry would skip a log that has already restarted.
             if self.may_retry_after(&error) && log.log_start_offset() != end {
                 return Err(error);
             }
             tracing::error!(partition = ?self, %error, "partition halted on this node: failed to restart its log");
             self.on_poisoned();
-            return Ok(());
+            return Ok(true);
         }
         self.high_watermark.restart(end);
         self.last_stable.restart(end);
-        Ok(())
+        Ok(true)
     }
 }

@@ -161,6 +161,15 @@ impl Log {
         self.restart_at(offset, producers)
     }
 
+    /// Like [`Self::restart_with_producers`], if the records from `offset` on are lost. The markers of the open
+    /// transactions are among them, so those transactions count as ended. Blocks.
+    #[doc(hidden)]
+    pub fn restart_without_markers(&self, offset: i64, producer_snapshot: &[u8]) -> Result<(), LogError> {
+        let mut producers = snapshot::decode(producer_snapshot).map_err(io::Error::other)?;
+        producers.forget_transactions();
+        self.restart_with_producers(offset, &snapshot::encode(&producers))
+    }
+
     /// Returns how often the log has been emptied since it was opened. Its new records may be compacted differently.
     #[doc(hidden)]
     pub fn restart_count(&self) -> usize {

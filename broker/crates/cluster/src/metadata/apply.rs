@@ -107,7 +107,8 @@ struct Parts {
     /// Partitions whose logs a slow disk is still opening, each with the last image that did not need it.
     opening: Mutex<BTreeMap<PartitionKey, Arc<MetadataImage>>>,
     closing: Mutex<close::Closing>,
-    /// Partitions to open or update later, for lack of file descriptors or disk space, or because their disk hangs.
+    /// Partitions to open or update later, for lack of file descriptors, disk space or the producer state of their
+    /// tiered records, or because their disk hangs.
     pending_open: Mutex<BTreeSet<PartitionKey>>,
     /// Those of them that lack room to truncate their logs, and what to report about each.
     awaiting_space: Mutex<BTreeMap<PartitionKey, String>>,
@@ -408,8 +409,13 @@ impl Parts {
             if let Some(start) = LogStart::of(image, key.id, key.index) {
                 partition.adopt_log_start(start, &assignment(assigned));
             }
-            if let Err(error) = partition.adopt_remote(&assignment(assigned)) {
-                return self.await_space(key, &partition, "continue after its tiered records", &error);
+            match partition.adopt_remote(&assignment(assigned)) {
+                Ok(true) => {}
+                Ok(false) => {
+                    self.pending_open.lock().insert(key.clone());
+                    return;
+                }
+                Err(error) => return self.await_space(key, &partition, "continue after its tiered records", &error),
             }
             let durability = Durability::of(image, partition.topic()).unwrap_or_default();
             partition.assign_with(assignment(assigned), CommitRule::new(durability, assigned), self.clock.monotonic());

@@ -81,6 +81,27 @@ fn an_unclean_election_and_a_lost_quorum_keep_the_remote_records() {
 }
 
 #[test]
+fn a_leader_that_lacks_remote_records_knows_their_producers() {
+    let store = tempfile::tempdir().unwrap();
+    let (mut cluster, cli, replicas) = start(store.path(), "shared", 2);
+    let ahead = replicas[0];
+    let behind = replicas[1];
+    let recent = i32::try_from(std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() / 10_000).unwrap();
+    let producer = BatchOptions { producer_id: 7, producer_epoch: 0, base_sequence: 0, ..Default::default() };
+    write(leader(&mut cluster), 0..2);
+    cluster.node(behind).terminate().unwrap();
+    assert_eq!(write_batch(leader(&mut cluster), recent, producer.clone()), 2);
+    wait_for_local_start(cluster.node(ahead), 4);
+    cluster.node(ahead).terminate().unwrap();
+    cluster.node(behind).restart().unwrap();
+    wait_for(Some(behind), || {
+        cli.output("cluster unclean --elect", b"");
+        partition(cluster.any().ok()?, "t", 0).ok()?.map(|found| found.leader_id)
+    });
+    assert_eq!(write_batch(cluster.node(behind), recent, producer), 2, "a retry is a duplicate");
+}
+
+#[test]
 fn nodes_that_do_not_share_their_directory_keep_their_records() {
     let store = tempfile::tempdir().unwrap();
     let (mut cluster, cli, _) = start(store.path(), "{id}", 3);
