@@ -1,11 +1,12 @@
 //! Client quotas (KIP-13, KIP-55, KIP-546): byte rates, request time, controller mutations and connection rates.
 //!
 //! When a client exceeds its quota, the broker sets `throttle_time_ms` in the response and mutes the connection for
-//! that time (KIP-219). A fetch returns at most what is left of the quota, or one batch, and no records while the
-//! client is throttled. Without any quota, a request costs one atomic load.
+//! that time (KIP-219). A [`fetch`] returns at most what is left of the quota, or one batch, and no records while the
+//! quota is overdrawn. Without any quota, a request costs one atomic load.
 
 mod bucket;
 pub mod entity;
+mod fetch;
 mod meters;
 pub mod usage;
 
@@ -155,9 +156,11 @@ impl ClientQuotas {
         let Some(quota) = self.limits.read().client_quota(quota_type, client) else { return Duration::ZERO };
         // As in Kafka, one slow request or a pause of the process throttles for at most a window.
         let longest = if quota_type == QuotaType::RequestTime { self.config.window } else { Duration::MAX };
+        let is_fetch = quota_type == QuotaType::Consumed;
+        let fetch_delay = is_fetch.then(|| self.charge_fetch(quota.clone(), amount, now));
         self.with_meter(quota, now, |meter| {
             meter.traffic.record(amount, now);
-            let delay = meter.traffic.throttle_time(now).min(longest);
+            let delay = fetch_delay.unwrap_or_else(|| meter.traffic.throttle_time(now).min(longest));
             if !delay.is_zero() {
                 meter.record_delay(delay, now);
             }
@@ -201,12 +204,6 @@ impl ClientQuotas {
             }
             Some(throttle_time.min(self.config.window))
         })
-    }
-
-    /// Bytes that a client can transfer now without being throttled; 0 while it is throttled.
-    pub fn allowance(&self, quota_type: QuotaType, client: (&str, &str), now: Duration) -> u64 {
-        let quota = self.limits.read().client_quota(quota_type, client);
-        quota.map_or(u64::MAX, |quota| self.with_meter(quota, now, |meter| meter.traffic.allowance(now)))
     }
 
     fn with_meter<R>(&self, quota: Quota, now: Duration, action: impl FnOnce(&mut Meter) -> R) -> R {
@@ -281,6 +278,7 @@ impl Limits {
 }
 
 /// The quota that applies to one client.
+#[derive(Clone)]
 struct Quota {
     /// The key of the client's own meter.
     own: (QuotaType, Entity),
@@ -302,7 +300,7 @@ mod tests {
         quotas_of(QuotaType::Produced, limits)
     }
 
-    fn quotas_of(quota_type: QuotaType, limits: &[(&str, u64)]) -> ClientQuotas {
+    pub(super) fn quotas_of(quota_type: QuotaType, limits: &[(&str, u64)]) -> ClientQuotas {
         let quotas = ClientQuotas::new(CONFIG, Duration::from_secs(11));
         let entity = |name: &str| {
             let resource = ConfigResource { kind: ConfigKind::ClientQuota, name: name.into() };
@@ -439,8 +437,8 @@ mod tests {
             let (quotas, client) = (quotas(&[("client-id", 1_000)]), ("User:ada", "a"));
             let (mut now, mut total) = (Duration::ZERO, 0);
             while now < Duration::from_mins(30) {
-                let allowance = quotas.allowance(QuotaType::Produced, client, now);
-                let bytes = if allowance == 0 { 0 } else { (allowance / batch).max(1) * batch };
+                let is_throttled = !quotas.record(QuotaType::Produced, client, 0, now).is_zero();
+                let bytes = if is_throttled { 0 } else { batch };
                 total += bytes;
                 now += quotas.record(QuotaType::Produced, client, bytes, now) + Duration::from_millis(20);
             }

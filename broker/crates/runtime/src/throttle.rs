@@ -71,17 +71,6 @@ impl Throttle {
         Duration::from_millis(throttle_ms.unsigned_abs().into())
     }
 
-    /// Bytes that a client can transfer now without being throttled. It is 0 only while the client is throttled.
-    #[doc(hidden)]
-    pub fn allowance(&self, now: Duration) -> u64 {
-        if !self.throttle_time(now).is_zero() {
-            return 0;
-        }
-        let (bytes, period_ms) = self.client_usage(now);
-        let allowed = period_ms.saturating_mul(self.config.rate.into()) / 1_000;
-        u64::try_from(allowed.saturating_sub(bytes)).unwrap_or(u64::MAX).max(1)
-    }
-
     /// Returns the rate per second that a client's quota is compared with.
     #[doc(hidden)]
     pub fn client_rate(&self, now: Duration) -> f64 {

@@ -1,8 +1,8 @@
-//! The token bucket of controller mutation quotas (KIP-599). One operation may overdraw it.
+//! The token bucket of controller mutation quotas (KIP-599) and fetch quotas. One operation may overdraw it.
 
 use std::time::Duration;
 
-/// A client's recent partition mutations.
+/// A client's recent partition mutations, or fetched bytes.
 #[derive(Debug, Default)]
 pub(super) struct TokenBucket {
     /// Tokens missing from a full bucket at `updated`.
@@ -24,6 +24,16 @@ impl TokenBucket {
     /// Takes tokens, or puts them back if `tokens` is negative. The bucket refills at `rate` from now on.
     pub(super) fn take(&mut self, tokens: f64, rate: f64, now: Duration) {
         *self = Self { used: self.used(now) + tokens, updated: now.max(self.updated), rate };
+    }
+
+    /// Cancels the debt that takes longer than `burst` to repay, if the bucket holds the tokens of `burst`.
+    pub(super) fn limit_debt(&mut self, burst: Duration) {
+        self.used = self.used.min(2.0 * self.rate * burst.as_secs_f64());
+    }
+
+    /// Returns the tokens that are left, if the bucket holds those of `burst`.
+    pub(super) fn tokens(&self, burst: Duration) -> u64 {
+        (self.rate * burst.as_secs_f64() - self.used) as u64
     }
 
     /// Returns how long the bucket stays overdrawn, if it holds the tokens of `burst`.
