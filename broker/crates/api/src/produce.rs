@@ -9,10 +9,13 @@
 //! reads nothing. It then waits until the records are durable locally (`acks=1`) or on all in-sync replicas
 //! (`acks=all`). Unlike in Kafka, `acks=1` means the records are on the leader's disk. Some `acks=0` requests wait for
 //! it too, which slows their connection down to the disk's speed.
+//!
+//! Unlike in Kafka, a request first waits for [`new_partitions`] that this broker has yet to learn of.
 
 mod acks;
 mod append;
 mod first_stage;
+mod new_partitions;
 mod offload;
 mod pipeline;
 mod response;
@@ -23,6 +26,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use futures_util::future::{BoxFuture, Either};
 use goatq_auth::quotas::QuotaType;
 use goatq_net::Outcome;
 use goatq_partition::validate::ValidationMode;
@@ -92,6 +96,27 @@ struct OffloadedAppend {
 }
 
 pub(crate) fn start(cx: RequestContext, request: ProduceRequest) -> Stage<impl Future<Output = Outcome>> {
+    if new_partitions::are_awaited(&cx, &request) {
+        return Stage::Exclusive(Either::Right(append_after_wait(cx, request)));
+    }
+    match start_appends(cx, request) {
+        Stage::Completed(outcome) => Stage::Completed(outcome),
+        Stage::Waiting(rest) => Stage::Waiting(Either::Left(rest)),
+        Stage::Exclusive(rest) => Stage::Exclusive(Either::Left(rest)),
+    }
+}
+
+fn append_after_wait(cx: RequestContext, request: ProduceRequest) -> BoxFuture<'static, Outcome> {
+    Box::pin(async move {
+        new_partitions::wait(&cx, &request).await;
+        match start_appends(cx, request) {
+            Stage::Completed(outcome) => outcome,
+            Stage::Waiting(rest) | Stage::Exclusive(rest) => rest.await,
+        }
+    })
+}
+
+fn start_appends(cx: RequestContext, request: ProduceRequest) -> Stage<impl Future<Output = Outcome>> {
     let acks = Acks::from_wire(request.acks).ok_or(ErrorCode::InvalidRequiredAcks);
     let acks = match transaction::check(&cx, &request).and(acks) {
         Ok(acks) => acks,

@@ -31,6 +31,7 @@ use goatq_runtime::telemetry::metrics::Metrics;
 use goatq_runtime::threads::offload::{DecompressionSlots, Offload};
 use goatq_runtime::throttle::Throttles;
 
+use crate::VainWaits;
 use crate::schemas::Schemas;
 use goatq_coordinator_host::group::GroupCoordinator;
 use goatq_coordinator_host::producer_ids::ProducerIds;
@@ -95,6 +96,8 @@ pub struct Node {
     pub listing_slots: Arc<tokio::sync::Semaphore>,
     #[doc(hidden)]
     pub applied: AppliedMetadata,
+    #[doc(hidden)]
+    pub vain_waits: VainWaits,
     #[doc(hidden)]
     pub loggers: Loggers,
     /// Limits the lines that every retry of a request would log.

@@ -12,8 +12,9 @@ use goatq_controller::decide::undelete::HideTopics;
 use goatq_controller::image::{Acl, AclOperation, PatternType, ResourceType};
 use goatq_controller::service::calls::LeaderRequest;
 use goatq_protocol::ErrorCode;
-use goatq_protocol::message::DeleteTopicsRequest;
 use goatq_protocol::message::fetch::{FetchPartition, FetchTopic};
+use goatq_protocol::message::produce::{PartitionProduceData, TopicProduceData};
+use goatq_protocol::message::{DeleteTopicsRequest, ProduceRequest};
 use goatq_storage::io::sim::SimDisk;
 
 use super::disks::{SETTINGS, commit, create_local_topic, until};
@@ -134,6 +135,25 @@ async fn a_topic_is_recreated_while_its_log_opens() {
     commit(&partition, "a").await;
     until(|| !node.node().applied.awaits_disks()).await;
     assert_eq!(node.node().directories.open()[0].quarantined(), []);
+    node.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_producer_waits_for_the_log_of_a_recreated_topic() {
+    let (node, disk, admin) = start().await;
+    disk.0.stall_dir("/data/local-0");
+    decide(&node, deletion("local")).await;
+    decide(&node, creation("local")).await;
+    let id = node.node().controller.image().topics.id_of("local").unwrap();
+    until(|| node.node().partitions.get("local", 0).is_none_or(|partition| partition.topic_id() == id)).await;
+    let partition_data = vec![PartitionProduceData { index: 0, records: Some(batch("a").into()) }];
+    let topic_data = vec![TopicProduceData { name: "local".into(), partition_data, ..Default::default() }];
+    let request = ProduceRequest { acks: 1, timeout_ms: 60_000, topic_data, ..Default::default() };
+    let mut response = pin!(admin.send(Target::Any, &request, 9));
+    assert!(tokio::time::timeout(Duration::from_millis(300), &mut response).await.is_err());
+    disk.0.resume();
+    assert_eq!(response.await.unwrap().responses[0].partition_responses[0].error_code, 0);
+    assert_eq!(until_led(&node, "local").await.log_end_offset(), 1);
     node.shutdown().await;
 }
 

@@ -15,8 +15,8 @@ use super::submit::{WireError, deadline};
 use crate::RequestContext;
 
 const BACKOFF: ExponentialBackoff = ExponentialBackoff::from_millis(50, 400);
-/// How long a lookup waits for a new topic. Later requests on the connection wait too.
-const NEW_TOPIC_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a request waits for a new topic. Later requests on the connection wait too.
+pub(crate) const NEW_TOPIC_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Waits until this node has published the image that the active controller has now. A node that is cut off or fenced
 /// does not wait, so that an operator can still inspect it.

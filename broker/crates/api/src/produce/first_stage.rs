@@ -18,7 +18,7 @@ use crate::RequestContext;
 use crate::common::partition_error::{MIRRORED, is_internal, not_hosted_code};
 
 /// First version that identifies topics by id.
-const TOPIC_ID_VERSION: i16 = 13;
+pub(super) const TOPIC_ID_VERSION: i16 = 13;
 /// The error message of a batch that would overtake a refused one.
 const FOLLOWS_REFUSED: &str = "the producer's previous batch for this partition was refused; retry both in order";
 
@@ -167,7 +167,7 @@ impl<'a> AppendStage<'a> {
     }
 }
 
-fn find_topic(cx: &RequestContext, topic: &TopicProduceData) -> Option<Arc<TopicPartitions>> {
+pub(super) fn find_topic(cx: &RequestContext, topic: &TopicProduceData) -> Option<Arc<TopicPartitions>> {
     match cx.api_version {
         TOPIC_ID_VERSION.. => cx.node.partitions.topic_by_id(topic.topic_id),
         _ => cx.node.partitions.topic(&topic.name),

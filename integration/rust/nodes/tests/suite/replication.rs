@@ -14,6 +14,7 @@ mod kills;
 mod lost_disks;
 mod min_insync;
 mod neighbors;
+mod new_partitions;
 mod pipelined;
 mod racks;
 mod restarts;
