@@ -104,6 +104,8 @@ export interface Topic {
   id: string;
   internal: boolean;
   partitions: Partition[];
+  /** Present if the durability raises the minimum ISR above `min.insync.replicas`. */
+  min_isr_note?: string;
 }
 
 export interface ConfigEntry {

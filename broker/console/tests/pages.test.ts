@@ -78,6 +78,8 @@ test("a topic is created, configured, grown and deleted", async () => {
   await tab.press("Save");
   await tab.row("retention.ms3600000").waitFor();
   await tab.screenshot("configs");
+  await node.call("PATCH", "configs?topic=inventory", { durability: "fsync-majority", "min.insync.replicas": "1" });
+  await tab.see("raises the minimum ISR to 2 of 3 replicas");
   await tab.press("Reset", "cleanup.policycompact");
   await tab.press("Reset");
   await tab.row("cleanup.policydelete").waitFor();

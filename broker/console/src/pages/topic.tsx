@@ -118,6 +118,7 @@ export function TopicPage({
       <Loaded query={query}>
         {(topic) => (
           <>
+            {topic.min_isr_note && <p class="muted">{topic.min_isr_note}</p>}
             <nav class="tabs" aria-label="Topic">
               {Object.entries(TABS).map(([key, label]) => (
                 <a key={key} href={url("#/topic", { name, tab: key })} aria-current={key === tab ? "page" : undefined}>

@@ -109,6 +109,19 @@ pub fn min_in_sync(entries: &[ConfigEntry], replicas: usize) -> usize {
     durability.unwrap_or_default().min_insync(replicas, configured)
 }
 
+/// Says so if a topic's durability needs more in-sync replicas than its `min.insync.replicas`.
+pub(crate) fn min_in_sync_note(entries: &[ConfigEntry], replicas: usize) -> Option<String> {
+    let configured: usize = value_of(entries, "min.insync.replicas")?;
+    let durability: String = value_of(entries, "durability")?;
+    let needed = min_in_sync(entries, replicas);
+    (needed > configured).then(|| {
+        format!(
+            "durability={durability} raises the minimum ISR to {needed} of {replicas} replicas, although \
+             min.insync.replicas is {configured}."
+        )
+    })
+}
+
 fn operations(changes: &BTreeMap<String, Option<String>>) -> Vec<AlterableConfig> {
     let operation =
         |value: &Option<String>| if value.is_some() { ConfigOperation::Set } else { ConfigOperation::Delete };

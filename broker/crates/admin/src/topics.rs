@@ -16,7 +16,7 @@ use goatq_protocol::message::{
 use serde::{Deserialize, Serialize};
 
 use super::cluster::{Broker, LogDir};
-use super::configs::{ConfigEntry, Resource};
+use super::configs::{ConfigEntry, Resource, min_in_sync_note};
 use super::error::{check_partition, no_leader};
 use super::{Admin, AdminError, ErrorKind, Result, TIMEOUT_MS, Target, check, single};
 
@@ -57,6 +57,9 @@ pub struct TopicDetail {
     pub partitions: Vec<PartitionDetail>,
     /// Unknown to a user who may not describe them.
     pub configs: Option<Vec<ConfigEntry>>,
+    /// Present if the durability raises the minimum ISR above `min.insync.replicas`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub min_isr_note: Option<String>,
 }
 
 #[derive(Debug, Clone, Serialize)]
@@ -246,6 +249,7 @@ impl Admin {
                 Err(error) if error.kind == ErrorKind::Denied => None,
                 configs => Some(configs?),
             };
+            let min_isr_note = configs.as_ref().and_then(|it| min_in_sync_note(it, topic.replication_factor()));
             let dirs = dirs.unwrap_or_default();
             let sizes = partition_sizes(&dirs);
             let partitions = topic.partitions.into_iter().map(|state| PartitionDetail {
@@ -256,8 +260,21 @@ impl Admin {
                 state,
             });
             let partitions = partitions.collect();
-            Ok(TopicDetail { name: topic.name, id: topic.id, internal: topic.internal, partitions, configs })
+            Ok(TopicDetail {
+                name: topic.name,
+                id: topic.id,
+                internal: topic.internal,
+                partitions,
+                configs,
+                min_isr_note,
+            })
         })
+    }
+
+    /// Returns [`TopicDetail::min_isr_note`] without asking the partitions' leaders.
+    pub async fn min_isr_note(&self, name: &str) -> Result<Option<String>> {
+        let configs = self.configs(&Resource::Topic(name.to_owned())).await?;
+        Ok(min_in_sync_note(&configs, self.topic(name).await?.replication_factor()))
     }
 
     pub async fn create_topic(&self, topic: &NewTopic) -> Result<CreatedTopic> {

@@ -8,6 +8,7 @@ use goatq_protocol::ErrorCode;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
+use super::show::print_min_isr_note;
 use crate::cluster::wait_for_moves;
 use crate::connect::ClientArgs;
 use crate::parse;
@@ -164,6 +165,8 @@ impl Alter {
                 self.replicate(admin, name, factor).await?;
             }
             alter_configs(admin, name, &self.config, &self.delete_config).await?;
+            // The change has succeeded, even if this user may not describe it.
+            print_min_isr_note(name, admin.min_isr_note(name).await.unwrap_or_default().as_deref());
             Ok(("updated", format!("Updated topic {name}.")))
         })
         .await

@@ -68,7 +68,9 @@ impl Describe {
         let names = Names::new("topic", &self.topics, self.regex)?;
         if let Some([name]) = names.exact() {
             let topic = admin.describe_topic(name).await.map_err(|error| names.explain(error))?;
-            return args.finish(&topic, || description(&topic, self.all));
+            let status = args.finish(&topic, || description(&topic, self.all));
+            print_min_isr_note(name, topic.min_isr_note.as_deref());
+            return status;
         }
         let mut topics = admin.topics(names.exact()).await.map_err(|error| names.explain(error))?;
         topics.retain(|topic| names.selects(&topic.name) && !(self.regex && topic.internal));
@@ -84,7 +86,16 @@ impl Describe {
             }
         }
         let text = || details.iter().map(|topic| description(topic, self.all)).collect::<Vec<_>>().join("\n");
-        args.print(&details, text).map(|()| status)
+        args.print(&details, text)?;
+        details.iter().for_each(|topic| print_min_isr_note(&topic.name, topic.min_isr_note.as_deref()));
+        Ok(status)
+    }
+}
+
+/// Prints to standard error, so that scripts read the same output with and without a note.
+pub(super) fn print_min_isr_note(topic: &str, note: Option<&str>) {
+    if let Some(note) = note {
+        eprintln!("note: for topic {topic}, {note}");
     }
 }
 

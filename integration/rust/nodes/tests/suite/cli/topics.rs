@@ -134,3 +134,24 @@ fn produce_applies_a_byte_order_mark_unless_the_input_is_raw() {
     cli.pipe("topic produce t -K , --raw", text);
     assert_eq!(cli.ok(r"topic consume t --exit --format %k=%v\n"), "a=é\na=é\n\u{feff}a=é\n");
 }
+
+#[test]
+fn a_note_says_when_the_durability_raises_the_minimum_isr() {
+    let (_cluster, cli) = super::cluster::start_cluster(&["min.insync.replicas=1"]);
+    let note =
+        "durability=fsync-majority raises the minimum ISR to 2 of 3 replicas, although min.insync.replicas is 1.";
+    let has_note = |line: &str| {
+        let output = cli.output(line, b"");
+        assert!(output.status.success(), "{line}: {output:?}");
+        String::from_utf8_lossy(&output.stderr).contains(note)
+    };
+    cli.ok("topic create t u -r 3");
+    assert!(!has_note("topic describe t"));
+    assert!(has_note("topic alter t -c durability=fsync-majority"));
+    assert!(has_note("topic describe t") && has_note("topic describe t u"));
+    assert_eq!(cli.ok("topic alter t -c min.insync.replicas=1"), "Updated topic t.\n");
+    cli.shows("topic describe t", "min.insync.replicas topic 1");
+    assert_eq!(cli.json("topic describe t")["min_isr_note"], note);
+    assert!(!has_note("topic alter t -c min.insync.replicas=2"));
+    assert_eq!(cli.json("topic describe t").get("min_isr_note"), None);
+}
