@@ -4,6 +4,8 @@
 
 pub mod client;
 pub mod providers;
+#[doc(hidden)]
+pub mod reads;
 pub mod sasl;
 pub mod tls;
 

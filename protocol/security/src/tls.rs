@@ -7,6 +7,7 @@ mod client;
 mod client_chain;
 mod distinguished_name;
 mod encrypted_key;
+mod expiries;
 mod inputs;
 mod java_store;
 mod name_constraints;
@@ -19,6 +20,7 @@ mod store;
 #[cfg(test)]
 mod tests;
 mod trust;
+mod trust_settings;
 
 #[doc(hidden)]
 pub use client::https_config;
@@ -68,6 +70,6 @@ impl TlsError {
 pub struct Expiry {
     /// The certificate chain that peers see.
     pub key_store: Option<i64>,
-    /// The trusted certificates.
+    /// The trusted certificates. One that has expired counts only if it issued that chain, or if all have expired.
     pub trust_store: Option<i64>,
 }

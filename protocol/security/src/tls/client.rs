@@ -12,9 +12,11 @@ use rustls::version::TLS12;
 use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
 
 use super::distinguished_name::{self, has_dns_name};
+use super::expiries::Expiries;
 use super::inputs::{Inputs, Reloadable};
 use super::store::Certificates;
 use super::trust::{Trust, is_unconstrained, parse};
+use super::trust_settings::Peers;
 use super::{Expiry, TlsError, protocols, store};
 use crate::Properties;
 
@@ -24,7 +26,7 @@ pub struct ClientTls(Reloadable<Context>);
 
 struct Context {
     config: Arc<ClientConfig>,
-    expiry: Expiry,
+    expiries: Expiries,
     subject: Option<String>,
 }
 
@@ -60,7 +62,7 @@ impl ClientTls {
 
     /// Returns when the certificates in use expire.
     pub fn expiry(&self) -> Expiry {
-        self.0.current().expiry
+        self.0.current().expiries.at(UnixTime::now())
     }
 
     /// Returns the distinguished name of this side's certificate.
@@ -74,10 +76,11 @@ impl ClientTls {
 /// # Errors
 /// Names the setting that is wrong.
 pub fn trusted_certificates(properties: &Properties) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    Ok(store::trusted(&Inputs::read(properties)?)?.unwrap_or_else(system_certificates))
+    Ok(store::trusted(&Inputs::read(properties)?, Peers::Servers)?.unwrap_or_else(system_certificates))
 }
 
 fn system_certificates() -> Vec<CertificateDer<'static>> {
+    let _reading = crate::reads::reading("the system's CA bundle");
     rustls_native_certs::load_native_certs().certs
 }
 
@@ -93,17 +96,20 @@ pub fn https_config(properties: &Properties, trusted: Certificates) -> Result<Cl
 }
 
 fn build(inputs: &Inputs) -> Result<Context, TlsError> {
-    let (identity, trusted) = (store::identity(inputs)?, store::trusted(inputs)?);
+    let (identity, trusted) = (store::identity(inputs)?, store::trusted(inputs, Peers::Servers)?);
     let chain = identity.as_ref().map_or(&[][..], |identity| &identity.cert);
     let subject = chain.first().and_then(|der| distinguished_name::subject(der));
-    let expiry =
-        Expiry { key_store: store::first_expiry(chain), trust_store: trusted.as_deref().and_then(store::first_expiry) };
+    let expiries = Expiries::new(chain, trusted.as_deref().unwrap_or_default());
+    let reason = match trusted {
+        Some(_) => "has no certificate that is trusted for servers; see `openssl x509 -addtrust serverAuth`",
+        None => "must be set, because the system has no CA certificates",
+    };
     let trusted = trusted.unwrap_or_else(system_certificates);
     if trusted.is_empty() && checks(inputs)? != Checks::Nothing {
-        return Err(TlsError::new("ssl.truststore.location", "must be set, because the system has no CA certificates"));
+        return Err(TlsError::new("ssl.truststore.location", reason));
     }
     let config = configure(inputs, identity, |provider| Trust::new(trusted, provider))?;
-    Ok(Context { config: Arc::new(config), expiry, subject })
+    Ok(Context { config: Arc::new(config), expiries, subject })
 }
 
 fn configure(

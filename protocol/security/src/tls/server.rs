@@ -14,10 +14,12 @@ use rustls::{
     SignatureScheme,
 };
 
+use super::expiries::Expiries;
 use super::inputs::{Inputs, Reloadable};
 use super::principal_rules::RULES;
 use super::store::Certificates;
 use super::trust::Trust;
+use super::trust_settings::Peers;
 use super::{ClientTls, Expiry, PrincipalRules, TlsError, client_chain, distinguished_name, protocols, store};
 use crate::Properties;
 
@@ -30,7 +32,7 @@ pub struct ServerTls(Reloadable<Context>);
 
 struct Context {
     config: Arc<ServerConfig>,
-    expiry: Expiry,
+    expiries: Expiries,
     subject: Option<String>,
     alternative_names: BTreeSet<String>,
     rules: PrincipalRules,
@@ -68,7 +70,7 @@ impl ServerTls {
 
     /// Returns when the certificates in use expire.
     pub fn expiry(&self) -> Expiry {
-        self.0.current().expiry
+        self.0.current().expiries.at(UnixTime::now())
     }
 
     /// Returns the distinguished name of this side's certificate.
@@ -136,13 +138,12 @@ fn build(inputs: &Inputs) -> Result<Context, TlsError> {
         let reason = format!("has no suite for the server's {:?} key", identity.key.algorithm());
         return Err(TlsError::new(protocols::CIPHER_SUITES, reason));
     }
-    let (chain, trusted) = (&identity.cert, store::trusted(inputs)?);
+    let (chain, trusted) = (&identity.cert, store::trusted(inputs, Peers::Clients)?);
     let subject = chain.first().and_then(|der| distinguished_name::subject(der));
     let leaf = chain.first().and_then(|der| store::parse(der));
     let alternative_names =
         leaf.iter().flat_map(distinguished_name::alternative_names).map(ToString::to_string).collect();
-    let expiry =
-        Expiry { key_store: store::first_expiry(chain), trust_store: trusted.as_deref().and_then(store::first_expiry) };
+    let expiries = Expiries::new(chain, trusted.as_deref().unwrap_or_default());
     let verifier = verifier(inputs, trusted, chain, &provider)?;
     let mut config = ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&versions)
@@ -155,7 +156,7 @@ fn build(inputs: &Inputs) -> Result<Context, TlsError> {
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
     }
-    Ok(Context { config: Arc::new(config), expiry, subject, alternative_names, rules })
+    Ok(Context { config: Arc::new(config), expiries, subject, alternative_names, rules })
 }
 
 fn verifier(

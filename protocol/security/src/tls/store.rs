@@ -11,6 +11,7 @@ use x509_parser::certificate::X509Certificate;
 
 use super::encrypted_key::{DecryptError, decrypt_pkcs8, decrypt_traditional};
 use super::inputs::{CHAIN, Inputs, KEY, Source, TRUST};
+use super::trust_settings::{self, Peers};
 use super::{TlsError, java_store, pem};
 
 const KEY_PASSWORD: &str = "ssl.key.password";
@@ -22,11 +23,6 @@ pub(super) type Certificates = Vec<CertificateDer<'static>>;
 /// Parses a certificate without verifying it.
 pub(super) fn parse(der: &[u8]) -> Option<X509Certificate<'_>> {
     x509_parser::parse_x509_certificate(der).ok().filter(|(rest, _)| rest.is_empty()).map(|(_, parsed)| parsed)
-}
-
-/// Returns the time at which the first of these certificates expires.
-pub(super) fn first_expiry(certificates: &[CertificateDer<'_>]) -> Option<i64> {
-    certificates.iter().filter_map(|der| Some(parse(der)?.validity().not_after.timestamp())).min()
 }
 
 enum Store<'a> {
@@ -95,9 +91,7 @@ impl<'a> Store<'a> {
     /// Returns the certificates that may belong to the first key's chain.
     fn chain(&self) -> Vec<&[u8]> {
         match self {
-            Self::Pem(blocks) => {
-                blocks.iter().filter(|block| block.label.ends_with("CERTIFICATE")).map(|block| &*block.der).collect()
-            }
+            Self::Pem(blocks) => pem_certificates(blocks).map(|(certificate, _)| certificate).collect(),
             Self::Pkcs12(archive) => archive.certs.iter().map(|bag| bag.cert.as_der()).collect(),
             Self::Jks(entries) => {
                 let entry = entries.iter().find(|entry| entry.encrypted_key.is_some());
@@ -117,6 +111,14 @@ impl<'a> Store<'a> {
             Self::Jks(entries) => entries.iter().filter_map(|entry| entry.certificates.first().copied()).collect(),
         }
     }
+}
+
+/// Returns the certificates, each with its [`trust_settings`].
+fn pem_certificates(blocks: &[pem::Block]) -> impl Iterator<Item = (&[u8], &[u8])> {
+    blocks.iter().filter(|block| block.label.ends_with("CERTIFICATE")).map(|block| match &*block.label {
+        "TRUSTED CERTIFICATE" => trust_settings::split(&block.der),
+        _ => (&block.der[..], &[][..]),
+    })
 }
 
 type Parsed<'a> = (&'a [u8], X509Certificate<'a>);
@@ -163,9 +165,18 @@ pub(super) fn identity(inputs: &Inputs) -> Result<Option<Arc<CertifiedKey>>, Tls
     Ok(Some(Arc::new(CertifiedKey::new(owned(chain), key))))
 }
 
-/// Loads the trusted certificates, if configured.
-pub(super) fn trusted(inputs: &Inputs) -> Result<Option<Certificates>, TlsError> {
+/// Loads the certificates that are trusted to verify `peers`, if configured.
+pub(super) fn trusted(inputs: &Inputs, peers: Peers) -> Result<Option<Certificates>, TlsError> {
     let Some(source) = inputs.source(TRUST) else { return Ok(None) };
     let store = Store::open(inputs, source, TRUST_STORE_PASSWORD)?;
-    Ok(Some(owned(parse_all(source, store.trusted())?)))
+    let mut trusted = parse_all(source, store.trusted())?;
+    if let Store::Pem(blocks) = &store {
+        for (certificate, settings) in pem_certificates(blocks) {
+            let is_allowed = trust_settings::allows(settings, peers);
+            if !is_allowed.ok_or_else(|| source.error("contains a certificate with malformed trust settings"))? {
+                trusted.retain(|(der, _)| *der != certificate);
+            }
+        }
+    }
+    Ok(Some(owned(trusted)))
 }

@@ -157,7 +157,7 @@ fn a_certificate_is_useless_without_its_key() {
     for version in ["enabled.protocols=TLSv1.2", "enabled.protocols=TLSv1.3"] {
         let inputs = Inputs::read(&settings("")).unwrap();
         let mut identity = Arc::unwrap_or_clone(store::identity(&inputs).unwrap().unwrap());
-        identity.cert = store::trusted(&inputs).unwrap().unwrap();
+        identity.cert = store::trusted(&inputs, trust_settings::Peers::Servers).unwrap().unwrap();
         let mut config = Arc::unwrap_or_clone(client(version).config());
         config.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(identity));
         let client = ClientConnection::new(Arc::new(config), "localhost".try_into().unwrap()).unwrap();
@@ -244,4 +244,34 @@ fn reload_follows_swapped_links_and_keeps_the_last_valid_files() {
     assert_eq!((server.reload(), server.subject().as_deref()), (Ok(true), Some("CN=chained")));
     assert!(login(&server, &client("")).contains("BadSignature"));
     assert_eq!(login(&server, &client("certificate.location=impostor.crt")), NODE);
+}
+
+#[test]
+fn openssl_trust_settings_apply() {
+    for (name, verifies_clients, verifies_servers) in
+        [("alias", true, true), ("servers", false, true), ("no-servers", true, false), ("rejected", false, false)]
+    {
+        let store = format!("truststore.location=ca-{name}.crt");
+        assert_eq!(login(&server(&store), &client("")) == NODE, verifies_clients, "{name}");
+        let outcome = ClientTls::new(&settings(&store)).map(|client| login(&server(""), &client));
+        assert_eq!(outcome.is_ok_and(|user| user == NODE), verifies_servers, "{name}");
+    }
+}
+
+#[test]
+fn an_expired_trusted_certificate_counts_only_if_it_is_needed() {
+    use rustls::pki_types::pem::PemObject;
+    use rustls::pki_types::{CertificateDer, UnixTime};
+    let der = |name: &&str| CertificateDer::from_pem_file(file(&format!("{name}.crt"))).unwrap();
+    let end = |name| store::parse(&der(&name)).unwrap().validity().not_after.timestamp();
+    let reported = |own: &str, trusted: &[&str], now: i64| {
+        let now = UnixTime::since_unix_epoch(std::time::Duration::from_secs(now.cast_unsigned()));
+        expiries::Expiries::new(&[der(&own)], &Vec::from_iter(trusted.iter().map(der))).at(now).trust_store.unwrap()
+    };
+    let expired = end("expired");
+    assert_eq!(reported("node", &["expired", "ca"], expired - 1), expired);
+    assert_eq!(reported("node", &["expired", "ca"], expired + 1), end("ca"));
+    assert_eq!(reported("node", &["expired"], expired + 1), expired);
+    assert_eq!(reported("node", &["ca", "later-ca"], end("ca") + 1), end("ca"));
+    assert_eq!(reported("self-signed", &["ca", "later-ca"], end("ca") + 1), end("later-ca"));
 }

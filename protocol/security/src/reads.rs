@@ -1,0 +1,34 @@
+//! Which file each thread is reading, so that a node can name the one that hangs.
+
+use std::fmt::Display;
+use std::thread::{self, ThreadId};
+
+use parking_lot::Mutex;
+
+static READS: Mutex<Vec<(ThreadId, String)>> = Mutex::new(Vec::new());
+
+/// A read by the current thread, until it is dropped.
+#[derive(Debug)]
+#[must_use]
+pub struct Reading(ThreadId);
+
+/// Notes that the current thread is about to read `file`.
+pub fn reading(file: impl Display) -> Reading {
+    let thread = thread::current().id();
+    READS.lock().push((thread, file.to_string()));
+    Reading(thread)
+}
+
+/// Returns the file that a thread is reading.
+pub fn file_of(thread: ThreadId) -> Option<String> {
+    READS.lock().iter().rfind(|(reader, _)| *reader == thread).map(|(_, file)| file.clone())
+}
+
+impl Drop for Reading {
+    fn drop(&mut self) {
+        let mut reads = READS.lock();
+        if let Some(index) = reads.iter().rposition(|(reader, _)| *reader == self.0) {
+            reads.remove(index);
+        }
+    }
+}
