@@ -33,7 +33,7 @@ struct Cli {
 }
 
 /// Configuration sources in addition to the environment (`GOATQ_LOG_DIRS` for `log.dirs`, and so on).
-#[derive(Debug, Args, Default)]
+#[derive(Debug, Clone, Args, Default)]
 struct SettingsArgs {
     /// Configuration file: YAML (.yaml, .yml), anything else is read as server.properties [env: GOATQ_CONFIG]
     #[arg(long, short, value_name = "FILE")]

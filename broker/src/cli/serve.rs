@@ -13,6 +13,7 @@ use goatq_net::Transport;
 use goatq_runtime::clock::SystemClock;
 use goatq_runtime::telemetry::loggers::Loggers;
 use goatq_runtime::threads::offload::Offload;
+use goatq_runtime::threads::outside::await_at_start;
 use goatq_runtime::threads::workers::Workers;
 use rand::TryRng;
 use rand::rngs::SysRng;
@@ -29,11 +30,19 @@ const START_STEP_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) fn run(args: &SettingsArgs) -> anyhow::Result<ExitCode> {
     signals::set_limit(Some(START_STEP_TIMEOUT));
     let stop = signals::graceful().context("cannot handle SIGTERM and SIGINT")?;
-    let loaded = load(args)?;
     let loggers = logging::init()?;
     // Raise the limit before detecting the machine, because the connection and open file limits derive from it.
     raise_open_files();
-    let machine = Machine::detect();
+    // The main thread runs metadata, coordinators, background tasks and HTTP.
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().thread_name("goatq").build()?;
+    let args = args.clone();
+    let read =
+        await_at_start(Offload::Threads, "the configuration", move || anyhow::Ok((load(&args)?, Machine::detect())));
+    let Some((loaded, machine)) = runtime.block_on(stop.run_until_cancelled(read)).transpose()? else {
+        tracing::info!("stopped before the node had read its configuration");
+        runtime.shutdown_background();
+        return Ok(ExitCode::SUCCESS);
+    };
     let Loaded { settings, warnings, file } = loaded;
     for warning in &warnings {
         tracing::warn!(key = warning.key, "{warning}");
@@ -46,8 +55,6 @@ pub(super) fn run(args: &SettingsArgs) -> anyhow::Result<ExitCode> {
         Workers::start(config.max_network_threads()).context("failed to start the network threads")?;
     workers.set_limit(config.current().network.threads);
     let options = node_options(settings, machine, workers, loggers)?;
-    // The main thread runs metadata, coordinators, background tasks and HTTP.
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().thread_name("goatq").build()?;
     runtime.spawn(goatq_runtime::threads::heap::run_timer());
     let exit_code = runtime.block_on(async {
         let Some(node) = RunningNode::start_until(options, stop.clone()).await? else {

@@ -12,6 +12,7 @@ pub(crate) mod dry_run;
 pub mod error;
 mod format_marker;
 mod http;
+mod keys;
 mod listeners;
 mod mirrors;
 mod network;

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 
 use regex::Regex;
 
+use crate::reads::reading;
 use crate::{Properties, properties};
 
 /// The key that lists the providers, and the prefix of their settings.
@@ -155,6 +156,7 @@ fn list(value: Option<&String>) -> impl Iterator<Item = &str> {
 
 /// Resolves links and checks that the result is a regular file below an allowed path. An empty list allows all paths.
 fn check_path(path: &Path, allowed: &[PathBuf]) -> io::Result<PathBuf> {
+    let _reading = reading(path.display());
     let path = path.canonicalize()?;
     if !allowed.is_empty() && !allowed.iter().any(|root| root.canonicalize().is_ok_and(|root| path.starts_with(root))) {
         return Err(io::Error::other("the file is outside the provider's allowed.paths"));
@@ -168,6 +170,7 @@ fn check_path(path: &Path, allowed: &[PathBuf]) -> io::Result<PathBuf> {
 /// Fails if the file cannot be read or exceeds 4 MiB.
 #[expect(clippy::disallowed_methods, reason = "settings are not in a log directory")]
 pub fn read_file(path: &Path) -> io::Result<Vec<u8>> {
+    let _reading = reading(path.display());
     let mut content = Vec::new();
     std::fs::File::open(path)?.take(MAX_BYTES as u64 + 1).read_to_end(&mut content)?;
     if content.len() > MAX_BYTES {

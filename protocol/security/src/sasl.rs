@@ -46,6 +46,7 @@ fn parsed<T: FromStr>(properties: &Properties, key: &str, default: T) -> Result<
 
 #[expect(clippy::disallowed_methods, reason = "configuration files are not on a log disk")]
 fn read_text(path: &str) -> Result<String, SaslError> {
+    let _reading = crate::reads::reading(path);
     let mut bytes = Vec::new();
     match std::fs::File::open(path).and_then(|file| file.take(MAX_DOCUMENT_BYTES + 1).read_to_end(&mut bytes)) {
         Ok(length) if length as u64 > MAX_DOCUMENT_BYTES => {

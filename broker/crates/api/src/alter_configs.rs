@@ -72,7 +72,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: AlterConfigsRequest) ->
         let command = AlterConfigs { resources: changes, validate_only: request.validate_only };
         let result = store(cx, claims, ConfigUpdate::Replace(command)).await;
         if affects_tls {
-            cx.node.certificates.reload(cx.node.offload).await;
+            cx.node.certificates.reload().await;
         }
         for (target, resource) in &submitted {
             let error = outcome(&result, target);

@@ -114,7 +114,7 @@ pub(crate) async fn handle(
         let command = IncrementalAlterConfigs { resources: updates, validate_only: request.validate_only };
         let result = store(cx, claims, ConfigUpdate::Change(command)).await;
         if affects_tls {
-            cx.node.certificates.reload(cx.node.offload).await;
+            cx.node.certificates.reload().await;
         }
         for (target, resource) in &submitted {
             let error = outcome(&result, target);

@@ -9,14 +9,17 @@ use std::time::Duration;
 use bytestring::ByteString;
 use goatq_config::LiveConfig;
 use goatq_config::listener::SecurityProtocol;
+use goatq_config::settings::Problem;
 use goatq_controller::image::Endpoint;
 use goatq_controller::service::RecentAddresses;
+use goatq_net::credentials::{ClientSettings, Credentials};
 use goatq_net::dialer::secure;
+use goatq_net::reloads::{Name, Reloads};
 use goatq_net::transport::{Stream, Transport};
-use goatq_runtime::telemetry::log_limiter::{SharedLogLimiter, log_limited};
+use goatq_runtime::threads::offload::Offload;
 use goatq_security::Properties;
-use goatq_security::client::ClientSecurity;
 use parking_lot::Mutex;
+use tokio_util::sync::CancellationToken;
 
 /// Timeout for opening a TCP connection to one address, and the initial timeout for the handshakes that follow.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -43,20 +46,40 @@ pub struct Opened {
 pub struct NodeDialer {
     transport: Transport,
     config: Arc<LiveConfig>,
-    /// The credentials for each listener in this node's configuration.
-    loaded: Arc<Mutex<BTreeMap<String, Loaded>>>,
-    log_limiter: Arc<SharedLogLimiter>,
+    reloads: Arc<Reloads>,
+    credentials: Arc<Mutex<ByListener>>,
     addresses: Arc<OnceLock<RecentAddresses>>,
 }
 
-struct Loaded {
-    properties: Properties,
-    security: Arc<ClientSecurity>,
+/// The credentials for each listener's name and protocol.
+type ByListener = BTreeMap<(String, &'static str), Arc<Credentials>>;
+
+struct PeerSettings {
+    config: Arc<LiveConfig>,
+    listener: String,
+    protocol: SecurityProtocol,
+}
+
+impl ClientSettings for PeerSettings {
+    fn properties(&self) -> Result<Properties, String> {
+        self.config.peer_properties(&self.listener, self.protocol)
+    }
 }
 
 impl NodeDialer {
+    /// Returns a dialer that is not part of a running node, and only logs its failures to reload.
     pub fn new(transport: Transport, config: Arc<LiveConfig>) -> Self {
-        Self { transport, config, loaded: Arc::default(), log_limiter: Arc::default(), addresses: Arc::default() }
+        let reloads = Reloads::new(config.clone(), Offload::Threads, Arc::default(), CancellationToken::new());
+        Self::of_node(transport, config, reloads)
+    }
+
+    pub fn of_node(transport: Transport, config: Arc<LiveConfig>, reloads: Arc<Reloads>) -> Self {
+        Self { transport, config, reloads, credentials: Arc::default(), addresses: Arc::default() }
+    }
+
+    /// Loads the stores and credentials, so that no connection waits for them. Returns what is wrong with them. Blocks.
+    pub fn load_credentials(&self) -> Vec<Problem> {
+        self.config.load_peer_credentials(|listener, protocol| self.credentials(listener, protocol).load())
     }
 
     /// Lets this dialer and its clones fall back on the addresses from which nodes have connected.
@@ -138,29 +161,20 @@ impl NodeDialer {
         if protocol == SecurityProtocol::Plaintext {
             return Ok(stream);
         }
-        let (dialer, listener) = (self.clone(), endpoint.listener.clone());
-        let security =
-            tokio::task::spawn_blocking(move || dialer.load(&listener, protocol)).await?.map_err(|cause| {
-                io::Error::other(format!(
-                    "this node has no usable credentials for listener {}: {cause}",
-                    endpoint.listener
-                ))
-            })?;
+        let listener = &endpoint.listener;
+        let security = self.credentials(listener, protocol).get().await.map_err(|cause| {
+            io::Error::other(format!("this node has no usable credentials for listener {listener}: {cause}"))
+        })?;
         secure(stream, &endpoint.host, &security).await
     }
 
-    /// Reads the stores for every connection, so that rotated keys and CAs apply at once. Blocks.
-    fn load(&self, listener: &str, protocol: SecurityProtocol) -> Result<Arc<ClientSecurity>, String> {
-        let properties = self.config.peer_properties(listener, protocol)?;
-        let mut loaded = self.loaded.lock();
-        if let Some(Loaded { security, .. }) = loaded.get(listener).filter(|known| known.properties == properties) {
-            if let Err(error) = security.reload() {
-                log_limited!(self.log_limiter, warn, listener, %error, "failed to reload TLS stores; connecting with the previous ones");
-            }
-            return Ok(Arc::clone(security));
-        }
-        let security = Arc::new(ClientSecurity::new(&properties).map_err(|error| error.to_string())?);
-        loaded.insert(listener.to_owned(), Loaded { properties, security: Arc::clone(&security) });
-        Ok(security)
+    fn credentials(&self, listener: &str, protocol: SecurityProtocol) -> Arc<Credentials> {
+        let create = || {
+            let user = format!("its connections to other nodes on listener {listener}");
+            let name = Name { label: listener.to_owned(), user, settings: Vec::new() };
+            let settings = PeerSettings { config: self.config.clone(), listener: listener.to_owned(), protocol };
+            Arc::new(Credentials::new(name, settings, self.reloads.clone()))
+        };
+        self.credentials.lock().entry((listener.to_owned(), protocol.name())).or_insert_with(create).clone()
     }
 }

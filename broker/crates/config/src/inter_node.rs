@@ -30,8 +30,12 @@ impl LiveConfig {
 
     /// Returns the client properties for connections to another node's listener. Blocks.
     pub fn peer_properties(&self, listener: &str, protocol: SecurityProtocol) -> Result<Properties, String> {
-        let mut properties = self.with_layers(|layers| layers.listener_properties(listener));
-        properties.retain(|key, _| key.starts_with("ssl."));
+        let mut properties = self.with_layers(|layers| {
+            let mut properties = layers.listener_properties(listener);
+            properties.retain(|key, _| key.starts_with("ssl."));
+            let resolved = layers.settings.references.resolve_tls(&mut properties, layers.dynamic);
+            resolved.map(|()| properties).map_err(|error| error.to_string())
+        })?;
         if protocol.has_sasl() {
             properties.extend(self.peer_login(listener)?);
         }
@@ -74,15 +78,20 @@ impl LiveConfig {
 
     /// Loads the stores and credentials for connections to other nodes, and returns what is wrong with them. Blocks.
     pub fn check_peer_credentials(&self) -> Vec<Problem> {
+        self.load_peer_credentials(|listener, protocol| {
+            ClientSecurity::new(&self.peer_properties(listener, protocol)?).map(drop).map_err(|error| error.to_string())
+        })
+    }
+
+    /// Calls `load` for each listener on which this node connects to others, and returns the failures.
+    pub fn load_peer_credentials(&self, load: impl Fn(&str, SecurityProtocol) -> Result<(), String>) -> Vec<Problem> {
         let config = self.current();
         if config.quorum.is_standalone(config.identity.node_id) {
             return Vec::new();
         }
         let check = |(key, listener): (&str, Option<&String>)| {
             let listener = listener?;
-            let properties = self.peer_properties(listener, self.listener_protocol(listener)?);
-            let cause =
-                properties.and_then(|all| ClientSecurity::new(&all).map_err(|error| error.to_string())).err()?;
+            let cause = load(listener, self.listener_protocol(listener)?).err()?;
             Some(problem(key, format!("cannot connect to other nodes on listener {listener}: {cause}")))
         };
         let controller = ("controller.listener.names", config.quorum.listener_names.first());

@@ -90,7 +90,7 @@ fn is_internal(config: &BrokerConfig, listener: &str) -> bool {
 }
 
 /// The users of a node's static config.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct ConfiguredUsers {
     /// The logins of the nodes themselves, and the bootstrap user. Each cluster has its own passwords for them.
     pub nodes: BTreeSet<String>,

@@ -73,6 +73,7 @@ use goatq_controller::decide::mirrors::{ChangeMirror, MirrorChange};
 use goatq_controller::image::MetadataImage;
 use goatq_controller::record::MirrorRecord;
 use goatq_net::Transport;
+use goatq_net::reloads::Reloads;
 use goatq_partition::directories::Directories;
 use goatq_partition::{PartitionRegistry, Writer};
 use goatq_protocol::{ErrorCode, PartitionId, Uuid};
@@ -121,6 +122,7 @@ pub struct Mirrors {
     pub auto_create: AutoCreate,
     pub peers: InterBrokerClient,
     pub transport: Transport,
+    pub reloads: Arc<Reloads>,
     pub offload: Offload,
     pub audit: Arc<AuditLog>,
     pub owners: Owners,

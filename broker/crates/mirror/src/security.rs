@@ -2,18 +2,24 @@
 //!
 //! They come from a client, which also chooses the source. So that it cannot have the broker's files or identity sent
 //! there, a setting may name a secret on the broker, or a URL, only if the broker's static config lists it. That
-//! includes references to the broker's config providers, which the metadata keeps and each connection resolves.
+//! includes references to the broker's config providers, which the metadata keeps and each broker resolves.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use goatq_auth::keyring::Keyring;
 use goatq_config::LiveConfig;
 use goatq_controller::image::MetadataImage;
 use goatq_controller::record::MirrorRecord;
+use goatq_net::credentials::{ClientSettings, Credentials};
+use goatq_net::reloads::{Name, Reloads};
 use goatq_protocol::ErrorCode;
 use goatq_rpc::mirror::{MirrorError, is_secret};
 use goatq_security::Properties;
-use goatq_security::client::ClientSecurity;
+use goatq_security::client::{ClientSecurity, ClientSecurityError};
 use goatq_security::providers::PROVIDERS_KEY;
 use goatq_security::sasl::jaas;
+use parking_lot::Mutex;
 
 const ALLOWED: &str = "mirror.allowed.credentials";
 /// Needs listing by itself, because Kerberos falls back to the broker's own keytab and ticket cache.
@@ -65,14 +71,70 @@ pub(crate) fn encrypt(mirror: &mut MirrorRecord, keyring: &Keyring, image: &Meta
     Ok(())
 }
 
-/// Reads the stores and credentials for a connection to `host`. Blocks.
-pub(crate) fn load(mirror: &MirrorRecord, config: &LiveConfig, host: &str) -> Result<ClientSecurity, MirrorError> {
+/// The stores and credentials of one mirror.
+pub(crate) struct SourceCredentials {
+    mirror: Arc<MirrorRecord>,
+    config: Arc<LiveConfig>,
+    reloads: Arc<Reloads>,
+    /// For each host that [`ALLOWED`] names, and for all others together.
+    by_host: Mutex<BTreeMap<Option<String>, Arc<Credentials>>>,
+}
+
+impl SourceCredentials {
+    pub(crate) fn new(mirror: Arc<MirrorRecord>, config: Arc<LiveConfig>, reloads: Arc<Reloads>) -> Self {
+        Self { mirror, config, reloads, by_host: Mutex::default() }
+    }
+
+    /// Returns those for a connection to `host`.
+    pub(crate) async fn get(&self, host: &str) -> Result<Arc<ClientSecurity>, MirrorError> {
+        let names_host = |entry: &str| entry.rsplit_once('@').is_some_and(|(_, named)| named == host);
+        let named = self.config.with_layers(|layers| layers.list(ALLOWED).any(names_host)).then(|| host.to_owned());
+        let create = || {
+            let mirror = self.mirror.clone();
+            let name = Name {
+                label: format!("mirror:{}", mirror.name),
+                user: format!("mirror {}", mirror.name),
+                settings: mirror.properties.iter().map(|entry| entry.value.to_string()).collect(),
+            };
+            let settings = SourceSettings { mirror, config: self.config.clone(), host: host.to_owned() };
+            Arc::new(Credentials::new(name, settings, self.reloads.clone()))
+        };
+        let credentials = self.by_host.lock().entry(named).or_insert_with(create).clone();
+        credentials.get().await.map_err(invalid)
+    }
+}
+
+struct SourceSettings {
+    mirror: Arc<MirrorRecord>,
+    config: Arc<LiveConfig>,
+    host: String,
+}
+
+impl ClientSettings for SourceSettings {
+    fn properties(&self) -> Result<Properties, String> {
+        resolve(&self.mirror, &self.config, &self.host).map_err(|error| error.message)
+    }
+
+    fn explain(&self, error: &ClientSecurityError) -> String {
+        let is_declared = |(_, provider): (&str, &str)| self.config.settings().references.declares(provider);
+        let has_references = self.mirror.properties.iter().filter(|entry| is_secret(&entry.key)).any(|entry| {
+            let revealed = self.config.keyring().reveal(&context(&self.mirror.source, &entry.key), &entry.value);
+            revealed.is_ok_and(|text| pieces(&text).any(|(_, reference)| reference.is_some_and(is_declared)))
+        });
+        let hidden = "the reason could quote a provider's secret; try the settings with `goatq topic list`";
+        let reason = if has_references { hidden.to_owned() } else { error.to_string() };
+        format!("the broker cannot use the source's settings: {reason}")
+    }
+}
+
+/// Returns the client properties for a connection to `host`. Blocks.
+fn resolve(mirror: &MirrorRecord, config: &LiveConfig, host: &str) -> Result<Properties, MirrorError> {
     let is_listed = |value: &str| {
         let allows = |entry: &str| entry == value || entry.rsplit_once('@') == Some((value, host));
         config.with_layers(|layers| layers.list(ALLOWED).any(allows))
     };
     let unlisted = |what: &str| invalid(format!("{what} must be listed in {ALLOWED} on every broker, for {host}"));
-    let (mut properties, mut has_references) = (Properties::new(), false);
+    let mut properties = Properties::new();
     for entry in &mirror.properties {
         let (key, mut value) = (&*entry.key, String::new());
         let revealed = config.keyring().reveal(&context(&mirror.source, key), &entry.value).map_err(invalid)?;
@@ -89,7 +151,6 @@ pub(crate) fn load(mirror: &MirrorRecord, config: &LiveConfig, host: &str) -> Re
                 return Err(unlisted(&format!("{key:.100}: the reference {reference:.300}")));
             }
             value += &references.substitute(key, piece).map_err(invalid)?;
-            has_references = true;
             if value.len() > MAX_RESOLVED_BYTES {
                 return Err(invalid(format!("{key:.100}: the resolved value exceeds {MAX_RESOLVED_BYTES} bytes")));
             }
@@ -101,11 +162,7 @@ pub(crate) fn load(mirror: &MirrorRecord, config: &LiveConfig, host: &str) -> Re
     if let Some((what, _)) = restricted(&properties).iter().find(|(_, value)| !is_listed(value.trim())) {
         return Err(unlisted(what));
     }
-    ClientSecurity::new(&properties).map_err(|error| {
-        let hidden = "the reason could quote a provider's secret; try the settings with `goatq topic list`";
-        let reason = if has_references { hidden.to_owned() } else { error.to_string() };
-        invalid(format!("the broker cannot use the source's settings: {reason}"))
-    })
+    Ok(properties)
 }
 
 /// Returns the values that need listing, each after a description that does not reveal it.

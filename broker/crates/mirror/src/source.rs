@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytestring::ByteString;
-use goatq_config::LiveConfig;
 use goatq_controller::record::MirrorRecord;
 use goatq_net::client::{Client, ClientError};
 use goatq_net::pool::{ConnectionPool, Resend};
@@ -21,12 +20,12 @@ use goatq_protocol::message::{
 use goatq_protocol::wire::Request;
 use goatq_protocol::{ApiKey, ErrorCode};
 use goatq_rpc::mirror::{EndOffsets, MirrorCall, MirrorError, VERSION};
-use goatq_runtime::threads::offload::Offload;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 
-use super::{Mirrors, security};
+use super::Mirrors;
+use super::security::SourceCredentials;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a source broker may send nothing while a response is due.
@@ -166,9 +165,8 @@ fn found_offsets(response: ListOffsetsResponse) -> EndOffsets {
 /// Connects to the brokers of one source.
 pub(crate) struct Source {
     mirror: Arc<MirrorRecord>,
-    config: Arc<LiveConfig>,
+    credentials: SourceCredentials,
     transport: Transport,
-    offload: Offload,
     bootstrap: Vec<Address>,
     /// The brokers in the last metadata, in the order in which to try them next.
     known: Mutex<Vec<Address>>,
@@ -181,20 +179,19 @@ impl Source {
         let bootstrap = servers.map(Address::parse).collect::<Option<Vec<_>>>().filter(|servers| !servers.is_empty());
         let bootstrap =
             bootstrap.ok_or_else(|| MirrorError::invalid("The source must be a comma-separated list of host:port."))?;
-        let (config, transport, offload) = (mirrors.config.clone(), mirrors.transport.clone(), mirrors.offload);
+        let credentials = SourceCredentials::new(mirror.clone(), mirrors.config.clone(), mirrors.reloads.clone());
+        let transport = mirrors.transport.clone();
         let pool = ConnectionPool::new(MAX_IDLE_CONNECTIONS);
-        Ok(Self { mirror, config, transport, offload, bootstrap, known: Mutex::default(), pool })
+        Ok(Self { mirror, credentials, transport, bootstrap, known: Mutex::default(), pool })
     }
 
-    /// Opens a connection. It reads the key and trust stores anew, so renewed certificates take effect.
+    /// Opens a connection.
     pub(crate) async fn connect(&self, address: &Address) -> Result<Connection, MirrorError> {
-        let (mirror, config, host) = (self.mirror.clone(), self.config.clone(), address.host.clone());
-        let security = self.offload.run(move || security::load(&mirror, &config, &host)).await?;
+        let security = self.credentials.get(&address.host).await?;
         let stream = timeout(CONNECT_TIMEOUT, self.transport.connect(&address.host, address.port)).await;
         let stream =
             stream.map_err(|_| address.failure("timed out connecting"))?.map_err(|error| address.failure(error))?;
-        let stream =
-            dialer::secure(stream, &address.host, &Arc::new(security)).await.map_err(|error| address.failure(error))?;
+        let stream = dialer::secure(stream, &address.host, &security).await.map_err(|error| address.failure(error))?;
         let codec = ClientCodec::new(format!("goatq-mirror-{}", self.mirror.name));
         let mut client = Client { stream, codec, read_timeout: READ_TIMEOUT, max_response_bytes: MAX_RESPONSE_BYTES };
         let response = client.call(&ApiVersionsRequest::default(), 0).await;

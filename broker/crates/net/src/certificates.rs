@@ -2,8 +2,8 @@
 
 use std::fmt;
 use std::sync::Arc;
-use std::time::Duration;
 
+use futures_util::future::join_all;
 use goatq_auth::tls::TlsError;
 use goatq_config::LiveConfig;
 use goatq_config::http::tls_listener;
@@ -11,18 +11,15 @@ use goatq_config::layers::{Dynamic, Layers};
 use goatq_config::listener::Listener;
 use goatq_runtime::telemetry::metrics::encode::Metric;
 use goatq_runtime::telemetry::metrics::topics::Count;
-use goatq_runtime::threads::offload::Offload;
 use goatq_security::Properties;
 use goatq_security::tls::{self, ClientTls, ServerTls};
-use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
-use tokio_util::sync::CancellationToken;
+
+use super::reloads::{Name, Reload, Reloads, Watch};
 
 /// A read-only broker config for `goatq cluster doctor`, which DescribeConfigs returns only when a request names it.
 pub const CERTIFICATE_EXPIRY: &str = "ssl.certificate.expiry";
-/// How often the files are compared with their loaded content.
-const RELOAD_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The TLS state of one listener.
 #[derive(Debug)]
@@ -32,7 +29,6 @@ pub struct ListenerTls {
     inherits: Option<Listener>,
     pub context: ServerTls,
     pub failed_handshakes: Count,
-    reload_error: Mutex<Option<tls::TlsError>>,
 }
 
 /// The TLS state of all listeners.
@@ -40,8 +36,8 @@ pub struct ListenerTls {
 pub struct Certificates {
     config: Arc<LiveConfig>,
     listeners: Vec<Arc<ListenerTls>>,
-    /// Keeps a slow reload from restoring older settings.
-    reloading: Mutex<()>,
+    reloads: Arc<Reloads>,
+    _watches: Vec<Watch>,
 }
 
 /// Loads the stores of every TLS listener. Blocks.
@@ -50,8 +46,8 @@ pub fn load(live: &LiveConfig) -> Result<Vec<Arc<ListenerTls>>, TlsError> {
     let load = |listener: &Listener, inherits: Option<Listener>| {
         let context = ServerTls::new(&live.with_layers(|layers| properties(layers, listener, inherits.as_ref())))
             .map_err(|cause| TlsError { listener: listener.name.clone(), cause })?;
-        let (failed_handshakes, reload_error) = Default::default();
-        Ok(Arc::new(ListenerTls { listener: listener.clone(), inherits, context, failed_handshakes, reload_error }))
+        let failed_handshakes = Count::default();
+        Ok(Arc::new(ListenerTls { listener: listener.clone(), inherits, context, failed_handshakes }))
     };
     let listeners = config.network.listeners.iter().chain(&config.quorum.listeners);
     let http = live.http().filter(|http| http.has_tls).map(|http| load(&tls_listener(), Some(http.login_listener)));
@@ -63,9 +59,10 @@ fn properties(layers: &Layers<'_>, listener: &Listener, inherits: Option<&Listen
 }
 
 impl Certificates {
-    /// See [`load`].
-    pub fn new(config: Arc<LiveConfig>) -> Result<Arc<Self>, TlsError> {
-        Ok(Arc::new(Self { listeners: load(&config)?, config, reloading: Mutex::default() }))
+    /// Starts to reload the `listeners` that [`load`] has returned.
+    pub fn new(config: Arc<LiveConfig>, listeners: Vec<Arc<ListenerTls>>, reloads: Arc<Reloads>) -> Arc<Self> {
+        let watches = listeners.iter().map(|tls| reloads.watch(tls.name(), tls.reloader(&config))).collect();
+        Arc::new(Self { config, listeners, reloads, _watches: watches })
     }
 
     /// Returns the state of a listener that uses TLS.
@@ -73,37 +70,51 @@ impl Certificates {
         self.listeners.iter().find(|tls| tls.listener.name == listener).cloned()
     }
 
-    /// Reloads periodically, until cancelled.
-    pub async fn watch(self: Arc<Self>, offload: Offload, cancel: CancellationToken) {
-        while !self.listeners.is_empty()
-            && cancel.run_until_cancelled(tokio::time::sleep(RELOAD_INTERVAL)).await.is_some()
-        {
-            self.reload(offload).await;
-        }
+    /// Applies the current settings without delay. The periodic reload reports failures.
+    pub async fn reload(&self) {
+        let reloads = self.listeners.iter().map(|tls| async move {
+            self.reloads.reload(&tls.name(), tls.reloader(&self.config)).await.ok();
+        });
+        join_all(reloads).await;
     }
 
-    /// Applies the current settings and files.
-    pub async fn reload(self: &Arc<Self>, offload: Offload) {
-        let this = Arc::clone(self);
-        let work = move || {
-            let _exclusive = this.reloading.lock();
-            this.config.with_layers(|layers| this.listeners.iter().for_each(|tls| tls.reload(layers)));
+    /// Returns the work that applies the dynamic settings at a start, if a listener has any. The work blocks.
+    pub fn dynamic_load(&self) -> Option<impl FnOnce() + Send + use<>> {
+        let dynamic = self.config.dynamic();
+        let changed = self.listeners.iter().filter(|tls| tls.differs(&self.config, &Dynamic::default(), &dynamic));
+        let reloaders: Vec<_> = changed.map(|tls| tls.reloader(&self.config)).collect();
+        // The periodic reload reports failures.
+        (!reloaders.is_empty()).then_some(move || reloaders.iter().for_each(|reloader| drop(reloader.reload())))
+    }
+
+    /// Checks that the listeners would work with the configs `dynamic`, of which a request sets `changed`. Reads only
+    /// the files of listeners that the request concerns, and fails if that hangs.
+    pub async fn check_update(&self, mut dynamic: Dynamic, mut changed: Dynamic) -> Result<(), String> {
+        self.config.settings().references.decrypt_dynamic(&mut changed).map_err(|error| error.to_string())?;
+        dynamic.broker.extend(changed.broker.clone());
+        let current = self.config.dynamic();
+        // As in Kafka, setting a store to its present path checks the file.
+        let is_concerned = |tls: &&Arc<ListenerTls>| {
+            tls.differs(&self.config, &current, &dynamic)
+                || changed.broker.keys().any(|key| key.starts_with(&tls.prefix()))
         };
-        if !self.listeners.is_empty() {
-            offload.run(work).await;
-        }
-    }
-
-    /// Checks that the listeners would work with these dynamic configs. Blocks.
-    pub fn check_update(&self, dynamic: &Dynamic) -> Result<(), TlsError> {
-        let layers = Layers { settings: self.config.settings(), dynamic };
-        let config = self.config.current();
-        self.listeners.iter().try_for_each(|tls| {
-            let name = &tls.listener.name;
-            let serves_nodes = !config.quorum.is_standalone(config.identity.node_id)
-                && (*name == config.network.inter_broker_listener || config.quorum.listener_names.contains(name));
-            tls.check_update(&layers, serves_nodes).map_err(|cause| TlsError { listener: name.clone(), cause })
-        })
+        let listeners: Vec<_> = self.listeners.iter().filter(is_concerned).cloned().collect();
+        let key = dynamic.broker.clone();
+        let live = self.config.clone();
+        let check = move || {
+            let settings = live.settings();
+            settings.references.resolve_dynamic(&mut changed).map_err(|error| error.to_string())?;
+            let config = live.current();
+            listeners.iter().try_for_each(|tls| {
+                let name = &tls.listener.name;
+                let serves_nodes = !config.quorum.is_standalone(config.identity.node_id)
+                    && (*name == config.network.inter_broker_listener || config.quorum.listener_names.contains(name));
+                let properties = tls.resolved_properties(&Layers { settings, dynamic: &dynamic })?;
+                let checked = tls.check_update(properties, serves_nodes);
+                checked.map_err(|cause| TlsError { listener: name.clone(), cause }.to_string())
+            })
+        };
+        self.reloads.read(key, check).await
     }
 
     /// Returns the value of [`CERTIFICATE_EXPIRY`]: a list of `LISTENER:STORE:UNIX_SECONDS`.
@@ -117,24 +128,54 @@ impl Certificates {
     }
 }
 
-impl ListenerTls {
-    fn reload(&self, layers: &Layers<'_>) {
-        let listener = &self.listener.name;
-        let reloaded = self.context.update(&properties(layers, &self.listener, self.inherits.as_ref()));
-        let previous = std::mem::replace(&mut *self.reload_error.lock(), reloaded.clone().err());
-        match reloaded {
-            Ok(true) => tracing::info!(listener, subject = self.context.subject(), "reloaded TLS certificates"),
-            Err(error) if previous.as_ref() != Some(&error) => {
-                let error = error.to_string();
-                tracing::error!(listener, error, "failed to reload TLS certificates; keeping the previous ones");
-            }
-            Ok(false) | Err(_) => {}
+/// Reloads one listener.
+struct ListenerReload {
+    tls: Arc<ListenerTls>,
+    config: Arc<LiveConfig>,
+}
+
+impl Reload for ListenerReload {
+    fn reload(&self) -> Result<(), String> {
+        let ListenerTls { listener, context, .. } = &*self.tls;
+        let properties = self.config.with_layers(|layers| self.tls.resolved_properties(layers))?;
+        if context.update(&properties).map_err(|error| error.to_string())? {
+            tracing::info!(listener = listener.name, subject = context.subject(), "reloaded TLS certificates");
         }
+        Ok(())
+    }
+}
+
+impl ListenerTls {
+    fn name(&self) -> Name {
+        let label = self.listener.name.clone();
+        Name { user: format!("listener {label}"), label, settings: Vec::new() }
+    }
+
+    /// Returns the start of the names of this listener's own settings.
+    fn prefix(&self) -> String {
+        format!("listener.name.{}.", self.listener.name.to_ascii_lowercase())
+    }
+
+    fn reloader(self: &Arc<Self>, config: &Arc<LiveConfig>) -> Arc<dyn Reload> {
+        Arc::new(ListenerReload { tls: self.clone(), config: config.clone() })
+    }
+
+    /// Whether two sets of dynamic configs give this listener different settings.
+    fn differs(&self, config: &LiveConfig, one: &Dynamic, other: &Dynamic) -> bool {
+        let settings = config.settings();
+        let with = |dynamic| properties(&Layers { settings, dynamic }, &self.listener, self.inherits.as_ref());
+        with(one) != with(other)
+    }
+
+    /// Blocks.
+    fn resolved_properties(&self, layers: &Layers<'_>) -> Result<Properties, String> {
+        let mut properties = properties(layers, &self.listener, self.inherits.as_ref());
+        layers.settings.references.resolve_tls(&mut properties, layers.dynamic).map_err(|error| error.to_string())?;
+        Ok(properties)
     }
 
     /// Applies Kafka's checks for a dynamic update (KIP-226, KIP-978).
-    fn check_update(&self, layers: &Layers<'_>, serves_nodes: bool) -> Result<(), tls::TlsError> {
-        let mut properties = properties(layers, &self.listener, self.inherits.as_ref());
+    fn check_update(&self, mut properties: Properties, serves_nodes: bool) -> Result<(), tls::TlsError> {
         let old = &self.context;
         let new = ServerTls::new(&properties)?;
         let require = |key: &'static str, change: String| match properties.get(key) {
@@ -171,10 +212,10 @@ impl Collector for Certificates {
                 })?;
             }
         }
-        let help = "1 while a listener cannot load its stores and uses the previous ones.";
+        let help = "1 while a listener or a mirror cannot load its stores and uses the previous ones.";
         let mut metric = Metric::gauge(&mut encoder, "goatq_tls_reload_failed", help)?;
-        for tls in &self.listeners {
-            metric.integer(&[("listener", &tls.listener.name)], tls.reload_error.lock().is_some().into())?;
+        for (label, has_failed) in self.reloads.failures() {
+            metric.integer(&[("listener", &label)], has_failed.into())?;
         }
         let help = "TLS handshakes that failed or timed out.";
         let mut metric = Metric::counter(&mut encoder, "goatq_tls_handshake_failures", help)?;

@@ -9,7 +9,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::stream::{BoxStream, try_unfold};
 use futures_util::{StreamExt, TryStreamExt};
-use object_store::{GetOptions, ObjectStore, ObjectStoreExt};
+use object_store::{GetOptions, MultipartUpload, ObjectStore, ObjectStoreExt};
+use tokio::runtime::Handle;
 
 use super::settings::Secrets;
 use super::transfer::timeout_for;
@@ -60,6 +61,30 @@ impl Bucket {
 
     pub fn with_timeout(self, timeout: Duration) -> Self {
         Self { timeout: Some(timeout), ..self }
+    }
+
+    pub fn is_directory(&self) -> bool {
+        self.directory.is_some()
+    }
+
+    /// Returns once the file system of a local store responds, even with an error. Blocks.
+    pub fn touch_directory(&self) {
+        if let Some(root) = &self.directory {
+            let _reading = goatq_security::reads::reading(root.display());
+            root.metadata().ok();
+        }
+    }
+
+    /// Starts a multipart upload.
+    pub(super) async fn start_upload(&self, key: &Key) -> Result<Box<dyn MultipartUpload>> {
+        if !self.is_directory() {
+            return self.request(key, self.store.put_multipart(key)).await;
+        }
+        // The client creates the file on the calling thread.
+        let store = self.store.clone();
+        let location = key.clone();
+        let create = tokio::task::spawn_blocking(move || Handle::current().block_on(store.put_multipart(&location)));
+        self.request(key, async { create.await? }).await
     }
 
     /// Runs one request of the store.

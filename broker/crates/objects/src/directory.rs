@@ -15,6 +15,7 @@ use super::{Key, ObjectError, Result};
 /// Creates the directory durably. Returns the store and its absolute path.
 #[expect(clippy::disallowed_methods, reason = "the simulator passes in its own store")]
 pub(super) fn open(path: &str) -> Result<(Arc<dyn ObjectStore>, PathBuf)> {
+    let _reading = goatq_security::reads::reading(path);
     let create = || {
         let path = std::path::absolute(path)?;
         let missing = path.ancestors().take_while(|folder| !folder.exists()).count();

@@ -141,7 +141,7 @@ impl SegmentWriter {
         let (part, bucket, key) = (self.take_part(), self.bucket.clone(), self.key.clone());
         let upload = match &mut self.upload {
             Some(upload) => upload,
-            none => none.insert(bucket.request(&key, bucket.store.put_multipart(&key)).await?),
+            none => none.insert(bucket.start_upload(&key).await?),
         };
         let request = upload.put_part(part);
         self.sending.spawn(async move { bucket.transfer(&key, PART_BYTES, request).await });

@@ -7,6 +7,7 @@
 //! - `tuning`: optional delays and rate limits.
 //! - `turns`: how connections share a network thread.
 //! - [`offload`]: blocking work.
+//! - `outside`: reads of files that may hang.
 
 pub mod activity;
 pub mod background;
@@ -14,6 +15,7 @@ pub mod commit;
 #[doc(hidden)]
 pub mod heap;
 pub mod offload;
+pub mod outside;
 mod pacer;
 pub mod sockets;
 pub mod tuning;

@@ -48,7 +48,6 @@ pub(super) fn bind(
 ) -> Result<(Bound, Addresses, Addresses), StartError> {
     starting.metrics.collect_from(starting.audit.clone());
     starting.metrics.collect_from(starting.certificates.clone());
-    starting.spawn(starting.certificates.clone().watch(starting.offload, starting.cancel.clone()));
     let (mut clients, client_addresses) = bind_all(starting, config, &config.network.listeners)?;
     let resources = &starting.metrics.resources;
     clients.set_resources(resources.clone(), !config.quorum.is_standalone(config.identity.node_id));

@@ -16,6 +16,7 @@ use goatq_controller::service::SubmitError;
 use goatq_node::Node;
 use goatq_runtime::telemetry::health::Phase;
 use goatq_runtime::threads::offload::Offload;
+use goatq_runtime::threads::outside::await_at_start;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 
@@ -31,7 +32,7 @@ pub(super) async fn load_users(
     mut seed: [u8; 32],
 ) -> Result<Users, StartError> {
     let live = config.clone();
-    let sasl = offload.run(move || live.load_sasl()).await.map_err(|error| {
+    let sasl = await_at_start(offload, "the SASL settings", move || live.load_sasl()).await.map_err(|error| {
         let origin = config.settings().origin(&error.key).cloned();
         ConfigErrors(vec![Problem { key: error.key, origin, what: error.why }])
     })?;

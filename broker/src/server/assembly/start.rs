@@ -23,8 +23,9 @@ use goatq_cluster::metadata::apply::{Applier, ApplyParts};
 use goatq_cluster::replica::repair::SegmentRepairer;
 use goatq_cluster::replica::tasks::{self, TaskParts};
 use goatq_cluster::unclean_election::UncleanElections;
+use goatq_config::ConfiguredUsers;
 use goatq_config::machine::Machine;
-use goatq_config::settings::{ConfigErrors, Settings};
+use goatq_config::settings::Settings;
 use goatq_config::{BrokerConfig, LiveConfig};
 use goatq_controller::Controller;
 use goatq_controller::decide::directories::PlacedReplica;
@@ -33,6 +34,7 @@ use goatq_controller::image::SharedImage;
 use goatq_controller::planted::Planted;
 use goatq_net::Transport;
 use goatq_net::certificates::Certificates;
+use goatq_net::reloads::Reloads;
 use goatq_net::sasl::SaslServer;
 use goatq_node::Node;
 use goatq_objects::Bucket;
@@ -65,7 +67,7 @@ use super::http::start_http;
 use super::listeners::{Addresses, bind, serve};
 use super::network::client_quotas;
 use super::storage::{OpenDirs, configured_or_known_cluster, open_dirs};
-use super::{RunningNode, format_marker, preflight, replication, restarts, sasl};
+use super::{RunningNode, format_marker, keys, preflight, replication, restarts, sasl};
 use crate::server::report;
 use crate::server::scrape::StateCollector;
 use crate::server::scrape::state::BrokerState;
@@ -119,11 +121,13 @@ pub(super) struct StartupContext {
     pub(super) audit: Arc<AuditLog>,
     pub(super) sasl: Arc<SaslServer>,
     pub(super) certificates: Arc<Certificates>,
+    pub(super) reloads: Arc<Reloads>,
+    pub(super) users: ConfiguredUsers,
     pub(super) remote_store: Arc<RemoteStore>,
     pub(super) tracker: TaskTracker,
     pub(super) commits: TaskTracker,
     pub(super) cancel: CancellationToken,
-    /// Ends the waits for the quorum.
+    /// Ends the waits for the quorum and for files.
     stop: CancellationToken,
     pub(super) injected_bug: Option<Planted>,
 }
@@ -131,7 +135,7 @@ pub(super) struct StartupContext {
 impl StartupContext {
     async fn new(options: &NodeOptions, bucket: Option<Bucket>, cancel: CancellationToken) -> Result<Self, StartError> {
         let config = Arc::new(LiveConfig::new(options.settings.clone(), options.machine.clone())?);
-        let (initial_config, live) = (config.current(), config.clone());
+        let initial_config = config.current();
         let mut seeds = StdRng::from_seed(options.seed);
         let (metrics, audit) = (Arc::new(Metrics::new()), Arc::new(AuditLog::new(options.clock.clone())));
         let clock = Arc::new(CheckedClock::new(options.clock.clone(), config.max_clock_skew_ms()));
@@ -142,12 +146,8 @@ impl StartupContext {
         }
         let users = sasl::load_users(&config, options.offload, options.seed).await?;
         let sasl = SaslServer::new(users, clock.clone(), metrics.clone(), audit.clone(), options.offload);
-        let certificates = options.offload.run(move || Certificates::new(live)).await?;
-        let live = config.clone();
-        let problems = options.offload.run(move || live.check_peer_credentials()).await;
-        if !problems.is_empty() {
-            return Err(ConfigErrors(problems).into());
-        }
+        let reloads = Reloads::new(config.clone(), options.offload, health.clone(), cancel.clone());
+        let keys = keys::load(options, &config, &reloads).await?;
         let authorizer =
             |access| Arc::new(Authorizer::new(access).with_listener_super_users(config.listener_super_users()));
         let tracker = TaskTracker::new();
@@ -156,8 +156,10 @@ impl StartupContext {
         let background = Background::current(tracker.clone(), cancel.clone());
         Ok(Self {
             remote_store: super::tiering::store(&config, bucket, background, options.offload),
-            certificates,
-            dialer: NodeDialer::new(options.transport.clone(), config.clone()),
+            certificates: keys.certificates,
+            dialer: keys.dialer,
+            users: keys.users,
+            reloads,
             access: initial_config.security.access.clone().map(authorizer),
             sasl: Arc::new(sasl),
             audit,
@@ -215,7 +217,10 @@ pub(super) async fn start_until(
 ) -> Result<Option<RunningNode>, StartError> {
     let cancel = CancellationToken::new();
     let guard = cancel.clone().drop_guard();
-    let starting = StartupContext { stop, ..StartupContext::new(&options, bucket, cancel).await? };
+    let Some(context) = stop.run_until_cancelled(StartupContext::new(&options, bucket, cancel)).await else {
+        return Ok(None);
+    };
+    let starting = StartupContext { stop, ..context? };
     let running = start_all(options, starting).await?;
     guard.disarm();
     Ok(running)
@@ -256,7 +261,7 @@ async fn start_all(options: NodeOptions, mut starting: StartupContext) -> Result
     };
     starting.spawn(applier.run(controller.watch(), starting.cancel.clone()));
     applied.wait_for(controller.image().applied_index).await;
-    starting.certificates.reload(starting.offload).await;
+    starting.stop.run_until_cancelled(keys::load_dynamic(&starting)).await;
     let node = node(&mut starting, directories, controller, partitions, applied, options.loggers);
     start_background_tasks(&starting, &node, &dirs);
     super::disks::start_resigner(&disk_watch, &node);

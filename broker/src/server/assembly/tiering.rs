@@ -13,6 +13,7 @@ use goatq_partition::directories::Directories;
 use goatq_partition::remote::RemoteStore;
 use goatq_runtime::threads::background::Background;
 use goatq_runtime::threads::offload::Offload;
+use goatq_runtime::threads::outside;
 use goatq_storage::io::lanes;
 
 use super::start::StartupContext;
@@ -26,7 +27,11 @@ pub(super) fn store(
 ) -> Arc<RemoteStore> {
     let (threads, config) = (lanes(config.machine().cores), config.tiering());
     let has_thread = config.store.is_ok() && offload == Offload::Threads;
-    let background = if has_thread { background.on_threads("tiering", threads) } else { background };
+    let background = if has_thread {
+        background.with_stop_timeout(outside::TIMEOUT).on_threads("tiering", threads)
+    } else {
+        background
+    };
     Arc::new(RemoteStore::new(config, bucket, background))
 }
 

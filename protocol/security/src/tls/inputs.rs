@@ -8,10 +8,11 @@ use std::path::Path;
 use std::sync::Arc;
 
 use goatq_protocol::text::{self, Encoding};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::TlsError;
 use crate::Properties;
+use crate::reads::reading;
 
 /// Settings that can supply the private key. Of each list, the first that is set applies.
 pub(super) const KEY: &[&str] = &["ssl.keystore.location", "ssl.keystore.key", "ssl.key.location", "ssl.key.pem"];
@@ -98,6 +99,7 @@ impl Inputs {
 }
 
 fn read_store(path: &Path, may_be_directory: bool) -> io::Result<Vec<u8>> {
+    let _reading = reading(path.display());
     let mut bytes = Vec::new();
     if may_be_directory && path.is_dir() {
         let mut files = path.read_dir()?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
@@ -134,14 +136,24 @@ type Build<T> = fn(&Inputs) -> Result<T, TlsError>;
 pub(super) struct Reloadable<T> {
     build: Build<T>,
     current: Mutex<Arc<T>>,
-    /// The last inputs and their error, if any. Locked during a reload, which must not delay handshakes.
-    attempt: Mutex<(Inputs, Option<TlsError>)>,
+    /// Locked while a context is built, which must not delay handshakes.
+    attempt: Mutex<Attempt>,
+}
+
+/// The last inputs that could be read.
+struct Attempt {
+    inputs: Inputs,
+    error: Option<TlsError>,
+    /// The number of the reload that read them, which keeps a slow one from restoring older inputs.
+    reload: u64,
+    begun_reloads: u64,
 }
 
 impl<T> Reloadable<T> {
     pub(super) fn new(properties: &Properties, build: Build<T>) -> Result<Self, TlsError> {
         let inputs = Inputs::read(properties)?;
-        Ok(Self { build, current: Mutex::new(Arc::new(build(&inputs)?)), attempt: Mutex::new((inputs, None)) })
+        let current = Mutex::new(Arc::new(build(&inputs)?));
+        Ok(Self { build, current, attempt: Mutex::new(Attempt { inputs, error: None, reload: 0, begun_reloads: 0 }) })
     }
 
     pub(super) fn current(&self) -> Arc<T> {
@@ -151,13 +163,18 @@ impl<T> Reloadable<T> {
     /// Reads the files again, with new settings if given. Returns whether the context was replaced.
     pub(super) fn reload(&self, properties: Option<&Properties>) -> Result<bool, TlsError> {
         let mut attempt = self.attempt.lock();
-        let inputs = Inputs::read(properties.unwrap_or(&attempt.0.properties))?;
-        let changed = inputs != attempt.0;
+        attempt.begun_reloads += 1;
+        let reload = attempt.begun_reloads;
+        let properties = properties.unwrap_or(&attempt.inputs.properties).clone();
+        // A read that hangs must not hold up a later one.
+        let inputs = MutexGuard::unlocked(&mut attempt, || Inputs::read(&properties))?;
+        let changed = reload > attempt.reload && inputs != attempt.inputs;
+        attempt.reload = attempt.reload.max(reload);
         if changed {
-            let built = (self.build)(&inputs).map(|context| *self.current.lock() = Arc::new(context));
-            *attempt = (inputs, built.err());
+            attempt.error = (self.build)(&inputs).map(|context| *self.current.lock() = Arc::new(context)).err();
+            attempt.inputs = inputs;
         }
-        attempt.1.clone().map_or(Ok(changed), Err)
+        attempt.error.clone().map_or(Ok(changed), Err)
     }
 }
 

@@ -1,7 +1,5 @@
 //! Validates dynamic TLS settings on the node that they are for, because only that node can read the files.
 
-use std::sync::Arc;
-
 use goatq_config::check::list_items;
 use goatq_config::layers::Dynamic;
 use goatq_config::overrides::definition;
@@ -56,11 +54,5 @@ pub(crate) async fn check(
         };
         changed.broker.insert(key.to_string(), value);
     }
-    let node = Arc::clone(&cx.node);
-    let check = move || {
-        node.config.settings().references.resolve_dynamic(&mut changed).map_err(|error| error.to_string())?;
-        dynamic.broker.extend(changed.broker);
-        node.certificates.check_update(&dynamic).map_err(|error| error.to_string())
-    };
-    cx.node.offload.run(check).await.map(|()| true).map_err(invalid)
+    cx.node.certificates.check_update(dynamic, changed).await.map(|()| true).map_err(invalid)
 }

@@ -62,6 +62,7 @@ pub fn start(parts: &TaskParts, tracker: &TaskTracker) {
         tracker.spawn(high_watermarks::run(parts.clone(), dir.clone()));
     }
     tracker.spawn(maintenance::watch_failures(parts.clone()));
+    tracker.spawn(maintenance::share_spare_memory(parts.clone()));
     tracker.spawn(retention::run(parts.clone()));
     tracker.spawn(compaction::run(parts.clone()));
     tracker.spawn(producers::run(parts.clone()));

@@ -47,7 +47,7 @@ impl Tiering {
             return self.has_own_objects().await;
         }
         let (image, mut users) = (self.applied.image(), 0);
-        let mut probes = self.store.bucket()?.list(&self.layout().folder("nodes"));
+        let mut probes = self.store.bucket().await?.list(&self.layout().folder("nodes"));
         while let Some(probe) = probes.try_next().await? {
             let id = probe.key.filename().and_then(|name| name.parse().ok());
             users += usize::from(id.is_some_and(|id| image.brokers.get(id).is_some()));

@@ -105,7 +105,9 @@ impl Tiering {
             }
             if check == Check::Size && entry.level == 0 {
                 self.pace(check, 0).await;
-                if self.store.bucket()?.size(&remote.key(&entry)).await? == Some(entry.object_bytes.cast_unsigned()) {
+                if self.store.bucket().await?.size(&remote.key(&entry)).await?
+                    == Some(entry.object_bytes.cast_unsigned())
+                {
                     continue;
                 }
             }
@@ -179,7 +181,7 @@ impl Tiering {
             if self.read_repeatedly(remote, entry, Some(&key), check).await?.is_none() {
                 self.check_store().await?;
                 for key in damaged {
-                    self.store.bucket()?.delete(&key).await?;
+                    self.store.bucket().await?.delete(&key).await?;
                 }
                 return Ok(None);
             }

@@ -68,7 +68,7 @@ impl Tiering {
             confirmed => confirmed?,
         }
         let mut objects =
-            self.list(&remote.layout, |layout| layout.partition(manifest.topic_id, manifest.partition_id))?;
+            self.list(&remote.layout, |layout| layout.partition(manifest.topic_id, manifest.partition_id)).await?;
         let (mut garbage, mut newest) = (Vec::new(), 0);
         while let Some(object) = objects.try_next().await? {
             let Some(id) = ObjectId::parse(&remote.layout, &object.key) else { continue };
@@ -94,12 +94,12 @@ impl Tiering {
     }
 
     /// Lists the segments and the pages below a prefix.
-    fn list(
+    async fn list(
         &self,
         layout: &Layout,
         prefix: impl Fn(&Layout) -> Key,
     ) -> Result<BoxStream<'static, std::result::Result<Listed, ObjectError>>> {
-        let (bucket, segments, pages) = (self.store.bucket()?, prefix(layout), prefix(&layout.pages()));
+        let (bucket, segments, pages) = (self.store.bucket().await?, prefix(layout), prefix(&layout.pages()));
         let objects = bucket.list(&segments);
         Ok(if pages == segments { objects } else { objects.chain(bucket.list(&pages)).boxed() })
     }
@@ -133,7 +133,7 @@ impl Tiering {
     }
 
     async fn delete_object(&self, key: &Key) -> Result<()> {
-        self.store.bucket()?.delete(key).await?;
+        self.store.bucket().await?.delete(key).await?;
         self.store.deleted_objects.add(1);
         Ok(())
     }
@@ -166,7 +166,7 @@ impl Tiering {
         self.check_worth_listing()?;
         // The empty listing of another store must not pass for the end of the work.
         self.check_sole_owner().await?;
-        let (mut objects, mut batch) = (self.list(layout, |layout| layout.topic(topic_id))?, Vec::new());
+        let (mut objects, mut batch) = (self.list(layout, |layout| layout.topic(topic_id)).await?, Vec::new());
         while let Some(object) = objects.try_next().await? {
             batch.extend(ObjectId::parse(layout, &object.key).map(|_| object.key));
             if batch.len() == BATCH {

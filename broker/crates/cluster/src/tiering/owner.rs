@@ -110,7 +110,7 @@ impl Tiering {
     }
 
     pub(super) async fn list_claims(&self) -> Result<Listing> {
-        let (mut objects, mut listing) = (self.store.bucket()?.list(&self.claims_folder()), Listing::default());
+        let (mut objects, mut listing) = (self.store.bucket().await?.list(&self.claims_folder()), Listing::default());
         while let Some(object) = objects.try_next().await? {
             listing.add(object.key.filename().unwrap_or_default());
         }
@@ -118,7 +118,7 @@ impl Tiering {
     }
 
     async fn put_name(&self, name: String) -> Result<()> {
-        Ok(self.store.bucket()?.put(&self.claims_folder().join(name), Bytes::new()).await?)
+        Ok(self.store.bucket().await?.put(&self.claims_folder().join(name), Bytes::new()).await?)
     }
 
     /// Writes the claim of a proposal.
@@ -129,7 +129,7 @@ impl Tiering {
 
     pub(super) async fn delete_obsolete(&self, listing: &Listing, ledger: &Ledger) -> Result<()> {
         for name in listing.obsolete(ledger) {
-            self.store.bucket()?.delete(&self.claims_folder().join(name)).await?;
+            self.store.bucket().await?.delete(&self.claims_folder().join(name)).await?;
         }
         Ok(())
     }

@@ -90,7 +90,7 @@ impl Tiering {
     pub fn status(&self) -> TieringStatus {
         let probe = self.state.probe.lock().clone();
         let mut status = TieringStatus {
-            store_error: probe.error,
+            store_error: probe.error(tokio::time::Instant::now()),
             probe_seconds: probe.duration.as_secs_f64(),
             is_store_in_doubt: self.problem().is_some(),
             ..Default::default()

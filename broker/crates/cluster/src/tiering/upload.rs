@@ -91,7 +91,7 @@ impl Tiering {
         // Each further request takes a permit that no other upload waits for, so the node's limit covers them all.
         let spare: Vec<_> = (1..MAX_DEPTH).map_while(|_| self.state.uploads.try_acquire().ok()).collect();
         let depth = 1 + spare.len();
-        let mut writer = SegmentWriter::new(self.store.bucket()?, remote.key(&segment)).with_depth(depth);
+        let mut writer = SegmentWriter::new(self.store.bucket().await?, remote.key(&segment)).with_depth(depth);
         if let Err(error) = self.copy(task, &view, offsets, &mut writer).await {
             writer.abort().await;
             return Err(error);
@@ -122,7 +122,7 @@ impl Tiering {
         let written: Result<RemoteAppend> = written.await;
         if written.is_err() {
             // The controller has not seen this object. If the deletion fails too, clean-up finds it.
-            self.store.bucket()?.delete(&remote.key(&segment)).await.ok();
+            self.store.bucket().await?.delete(&remote.key(&segment)).await.ok();
         }
         written
     }

@@ -31,7 +31,10 @@ struct Entry {
 
 #[doc(hidden)]
 impl LiveConfig {
-    /// Applies the dynamic configs that this node can use. The others keep the value that they had. Blocks.
+    /// Applies the dynamic configs that this node can use. The others keep the value that they had.
+    ///
+    /// It reads no file, because the metadata waits for it. A password keeps its references to config providers, which
+    /// each load of a keystore resolves.
     pub fn apply_usable(&self, stored: Dynamic) {
         let mut left = self.read_entries(stored);
         let mut usable = Dynamic::default();
@@ -75,7 +78,7 @@ impl LiveConfig {
         }
         let mut alone = Dynamic::default();
         alone.broker.insert(name.to_owned(), stored);
-        self.settings.references.resolve_dynamic(&mut alone).map_err(|problem| problem.what)?;
+        self.settings.references.decrypt_dynamic(&mut alone).map_err(|problem| problem.what)?;
         Ok(alone.broker.remove(name).unwrap_or_default())
     }
 

@@ -67,7 +67,7 @@ impl References {
     }
 
     /// Decrypts dynamic passwords. The context of each is its name.
-    pub(crate) fn decrypt_dynamic(&self, dynamic: &mut Dynamic) -> Result<(), Problem> {
+    pub fn decrypt_dynamic(&self, dynamic: &mut Dynamic) -> Result<(), Problem> {
         for (name, value) in dynamic.cluster.iter_mut().chain(&mut dynamic.broker).filter(|(name, _)| is_password(name))
         {
             let revealed = self.keyring.reveal(name, value);
@@ -84,6 +84,17 @@ impl References {
         for (name, value) in dynamic.cluster.iter_mut().chain(&mut dynamic.broker) {
             if is_password(name) {
                 *value = providers.substitute(name, value).map_err(problem)?.trim().to_owned();
+            }
+        }
+        Ok(())
+    }
+
+    /// Resolves those of a listener's `properties` that are dynamic passwords. Blocks.
+    pub fn resolve_tls(&self, properties: &mut Properties, dynamic: &Dynamic) -> Result<(), ProviderError> {
+        for (name, value) in properties.iter_mut().filter(|(name, _)| is_password(name)) {
+            // Static values are resolved already, and must not be scanned again.
+            if dynamic.broker.values().chain(dynamic.cluster.values()).any(|stored| stored.trim() == value.trim()) {
+                *value = self.substitute(name, value)?.trim().to_owned();
             }
         }
         Ok(())

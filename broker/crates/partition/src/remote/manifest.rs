@@ -98,7 +98,7 @@ impl RemoteLog {
         let store = self.store.clone();
         let key = self.key(segment);
         let segment = *segment;
-        async move { replacement::open(store.bucket()?, key, &segment).await }
+        async move { replacement::open(store.bucket().await?, key, &segment).await }
     }
 
     /// Like [`Self::open`], through the cache.
@@ -112,7 +112,7 @@ impl RemoteLog {
         let store = self.store.clone();
         let key = self.key(&page);
         async move {
-            let (own, entries) = store.bucket()?.get_document::<Page>(&key).await?.into_parts(page.id);
+            let (own, entries) = store.bucket().await?.get_document::<Page>(&key).await?.into_parts(page.id);
             match own == Some(page) {
                 true => Ok(entries),
                 false => Err(ObjectError::corrupt(&key, "it is not the page that the manifest lists")),
@@ -135,7 +135,7 @@ impl RemoteLog {
         let mut levels = self.manifest.entries.chunk_by(|a, b| a.level == b.level);
         let entries = levels.find_map(|level| level.get(..PAGE_ENTRIES)).unwrap_or_default();
         let Some(page) = summarize(entries, id) else { return Ok(None) };
-        self.store.bucket()?.put_document(&self.key(&page), &entries).await?;
+        self.store.bucket().await?.put_document(&self.key(&page), &entries).await?;
         self.page(page).await.map(|_| Some(page))
     }
 

@@ -57,7 +57,7 @@ impl RemoteLog {
             None if !allows_gaps => return Ok(false),
             None => Page::Rebuilt { replaces: page, entries: with_gaps(&candidates, page, self.manifest.start_offset) },
         };
-        self.store.bucket()?.put_document(&self.key(&page), &document).await?;
+        self.store.bucket().await?.put_document(&self.key(&page), &document).await?;
         self.read_page(page).await.map(|_| true)
     }
 
@@ -65,7 +65,7 @@ impl RemoteLog {
     async fn candidates(&self, page: RemoteEntry) -> Result<Vec<RemoteEntry>> {
         let layout = if page.level > 1 { self.layout.pages() } else { self.layout.clone() };
         let folder = layout.partition(self.manifest.topic_id, self.manifest.partition_id);
-        let mut objects = self.store.bucket()?.list(&folder);
+        let mut objects = self.store.bucket().await?.list(&folder);
         let mut candidates = Vec::new();
         let level = page.level - 1;
         while let Some(object) = objects.try_next().await? {
@@ -94,7 +94,7 @@ impl RemoteLog {
 
     /// Completes the entry of an object from its content. The positions of a segment start at 0.
     async fn describe(&self, child: RemoteEntry, object: &Listed, page: RemoteEntry) -> Result<Option<RemoteEntry>> {
-        let bucket = self.store.bucket()?;
+        let bucket = self.store.bucket().await?;
         if child.level > 0 {
             return Ok(bucket.get_document::<Page>(&object.key).await?.into_parts(child.id).0);
         }

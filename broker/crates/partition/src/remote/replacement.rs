@@ -68,7 +68,7 @@ pub(super) async fn open(bucket: &Bucket, key: Key, segment: &RemoteEntry) -> Re
 impl RemoteLog {
     /// Returns the keys of an object's replacements, oldest first. A page has none.
     pub async fn replacements(&self, entry: &RemoteEntry) -> Result<Vec<Key>> {
-        if entry.level > 0 { Ok(Vec::new()) } else { list(self.store.bucket()?, &self.key(entry)).await }
+        if entry.level > 0 { Ok(Vec::new()) } else { list(self.store.bucket().await?, &self.key(entry)).await }
     }
 
     /// Returns a key that sorts after those of the segment's replacements.
@@ -80,12 +80,13 @@ impl RemoteLog {
 
     /// Returns whether the store has an object or a replacement of it.
     pub async fn has_object(&self, entry: &RemoteEntry) -> Result<bool> {
-        Ok(self.store.bucket()?.size(&self.key(entry)).await?.is_some() || !self.replacements(entry).await?.is_empty())
+        Ok(self.store.bucket().await?.size(&self.key(entry)).await?.is_some()
+            || !self.replacements(entry).await?.is_empty())
     }
 
     /// Opens a segment itself, or one of its replacements.
     pub async fn open_one(&self, segment: &RemoteEntry, replacement: Option<&Key>) -> Result<SegmentReader> {
-        let bucket = self.store.bucket()?;
+        let bucket = self.store.bucket().await?;
         let key = self.key(segment);
         if let Some(key) = replacement {
             return open_replacement(bucket, key, segment).await;

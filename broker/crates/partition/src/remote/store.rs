@@ -1,7 +1,7 @@
 //! A node's connection to the object store, with its caches, throttles and counters.
 
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use goatq_config::tiering::TieringConfig;
@@ -9,6 +9,8 @@ use goatq_controller::record::RemoteEntry;
 use goatq_objects::{Bucket, ObjectError, SegmentReader, StoreSettings};
 use goatq_runtime::telemetry::metrics::topics::Count;
 use goatq_runtime::threads::background::Background;
+use goatq_runtime::threads::offload::Offload;
+use goatq_runtime::threads::outside::{Hung, Reader};
 use goatq_runtime::throttle::{Throttle, ThrottleConfig};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
@@ -21,6 +23,13 @@ use super::read::{Chunk, PendingReads};
 const CHUNK_HOLD: Duration = Duration::from_secs(1);
 /// How often a throttled transfer checks the rate.
 const THROTTLE_BACKOFF: Duration = Duration::from_millis(50);
+
+/// The key of the reads that check the store's directory.
+const DIRECTORY: &str = "directory";
+
+fn hung(error: Hung) -> ObjectError {
+    ObjectError::Unavailable { key: "/".to_owned(), reason: error.to_string() }
+}
 
 /// The traffic in one direction, and its limit.
 pub struct Transfers {
@@ -47,7 +56,8 @@ impl Transfers {
 pub struct RemoteStore {
     settings: std::result::Result<StoreSettings, String>,
     /// Opened on first use, so that a missing mount does not keep the node from starting.
-    bucket: OnceLock<Bucket>,
+    bucket: Arc<OnceLock<Bucket>>,
+    reader: Reader,
     pub background: Background,
     pub copies: Transfers,
     pub fetches: Transfers,
@@ -70,7 +80,8 @@ impl RemoteStore {
         Self {
             skips_uploaded: AtomicBool::new(config.skips_uploaded),
             settings: config.store,
-            bucket: bucket.map_or_else(OnceLock::new, OnceLock::from),
+            bucket: Arc::new(bucket.map_or_else(OnceLock::new, OnceLock::from)),
+            reader: Reader::new(Offload::Threads),
             copies: Transfers::new(config.copy_throttle),
             fetches: Transfers::new(config.fetch_throttle),
             errors: Count::default(),
@@ -90,13 +101,27 @@ impl RemoteStore {
         self.settings.is_ok()
     }
 
-    /// Returns the client. Call it only from a task of [`Self::background`], because opening it may block.
-    pub fn bucket(&self) -> Result<&Bucket> {
-        if let Some(bucket) = self.bucket.get() {
-            return Ok(bucket);
+    /// Returns the client. It fails while the store's directory hangs, because each request would strand a thread.
+    pub async fn bucket(&self) -> Result<&Bucket> {
+        self.reader.check(DIRECTORY).map_err(hung)?;
+        loop {
+            if let Some(bucket) = self.bucket.get() {
+                return Ok(bucket);
+            }
+            let settings = self.settings.clone().map_err(ObjectError::Settings)?;
+            let bucket = self.bucket.clone();
+            let open = move || match bucket.get() {
+                Some(_) => Ok(()),
+                None => Bucket::open(&settings).map(|opened| drop(bucket.set(opened))),
+            };
+            self.reader.read("open", open).await.map_err(hung)??;
         }
-        let opened = Bucket::open(self.settings.as_ref().map_err(|reason| ObjectError::Settings(reason.clone()))?)?;
-        Ok(self.bucket.get_or_init(|| opened))
+    }
+
+    /// Finds out whether the store is a directory that hangs.
+    pub async fn check_directory(&self) -> Result<()> {
+        let Some(bucket) = self.bucket.get().filter(|bucket| bucket.is_directory()).cloned() else { return Ok(()) };
+        self.reader.read(DIRECTORY, move || bucket.touch_directory()).await.map_err(hung)
     }
 
     pub fn count_error(&self, error: &ObjectError) {

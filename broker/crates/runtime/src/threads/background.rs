@@ -3,6 +3,7 @@
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::oneshot;
@@ -58,6 +59,20 @@ impl Background {
         Self { lanes, ..first }
     }
 
+    /// Limits how long the node's stop waits for later tasks. It is for threads that a library may block on a file.
+    pub fn with_stop_timeout(mut self, timeout: Duration) -> Self {
+        let tasks = TaskTracker::new();
+        let cancel = self.cancel.clone();
+        std::mem::replace(&mut self.tracker, tasks.clone()).spawn(async move {
+            cancel.cancelled().await;
+            tasks.close();
+            if tokio::time::timeout(timeout, tasks.wait()).await.is_err() {
+                tracing::warn!("stopping without a thread that is blocked, probably on a file of the object store");
+            }
+        });
+        self
+    }
+
     /// Returns a copy whose tasks all run on the thread that is next in turn.
     pub fn next_thread(&self) -> Self {
         let (handles, turns) = &*self.lanes;
@@ -80,5 +95,34 @@ impl Background {
             let Ok(result) = receiver.await else { return std::future::pending().await };
             result
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::threads::workers::Workers;
+
+    #[tokio::test]
+    async fn blocked_threads_do_not_hold_up_a_stop() {
+        let tracker = TaskTracker::new();
+        let cancel = CancellationToken::new();
+        let background = Background::current(tracker.clone(), cancel.clone());
+        let background = background.with_stop_timeout(Duration::from_millis(1)).on_thread("blocked");
+        let (workers, threads) = Workers::start(1).unwrap();
+        let gate = Arc::new(std::sync::Barrier::new(3));
+        let block = {
+            let gate = gate.clone();
+            move || [gate.wait(), gate.wait()]
+        };
+        let inline = block.clone();
+        background.spawn(async move { drop(inline()) });
+        workers.spawn_on(0, async move { drop(tokio::task::spawn_blocking(block).await) });
+        gate.wait();
+        cancel.cancel();
+        tracker.close();
+        tracker.wait().await;
+        threads.join();
+        gate.wait();
     }
 }

@@ -73,6 +73,8 @@ impl Workers {
             threads.push(thread.spawn(move || {
                 let _ban = NoDiskWaits::begin();
                 runtime.block_on(super::heap::collect_during(stop.cancelled()));
+                // Dropping the runtime would wait for a blocking thread that is stuck on something outside the node.
+                runtime.shutdown_background();
             })?);
         }
         let sockets = handles.iter().map(|_| Arc::default()).collect();

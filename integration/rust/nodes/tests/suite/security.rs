@@ -6,6 +6,7 @@
 mod admin;
 mod admin_log;
 mod audit;
+pub(crate) mod files;
 mod forwarding;
 pub(crate) mod nodes;
 mod on_behalf;

@@ -69,9 +69,6 @@ fn maintain(parts: &TaskParts, dir: &LogDir, log_limiter: &SharedLogLimiter) {
         journal.allow_files(journal_files(parts));
     }
     dir.commit().configure_bypass(parts.config.journal_bypass());
-    if let Some(bytes) = spare_memory(parts, dir) {
-        dir.resources().set_spare_memory(bytes);
-    }
     if let Some(error) = dir.maintain(now_ms).err().filter(|error| !matches!(error, MaintenanceError::Poisoned)) {
         log_limited!(log_limiter, warn, dir = %dir.path().display(), %error, "log directory maintenance failed; retrying");
     }
@@ -91,12 +88,23 @@ fn journal_files(parts: &TaskParts) -> usize {
     unused / (parts.dirs.len() - usize::from(!parts.metadata_has_partitions)).max(1)
 }
 
-/// Returns each directory's share of the available memory beyond a quarter of all. It is negative under pressure.
-fn spare_memory(parts: &TaskParts, dir: &LogDir) -> Option<i64> {
+/// Gives each directory its share of the available memory beyond a quarter of all, which is negative under pressure.
+///
+/// It is a task of its own that abandons its read at a stop, because lxcfs serves `/proc/meminfo` and can hang.
+pub(super) async fn share_spare_memory(parts: TaskParts) {
+    let caching = || parts.dirs.iter().filter(|dir| dir.resources().cache_bytes() > 0);
+    let share = || async {
+        if caching().next().is_none() {
+            return;
+        }
+        let available = parts.cancel.run_until_cancelled(parts.offload.run(Machine::available_memory)).await;
+        let Some(available) = available.flatten() else { return };
+        let spare = available.cast_signed() - parts.config.machine().memory.cast_signed() / 4;
+        let dirs = i64::try_from(parts.dirs.len()).unwrap_or(i64::MAX);
+        caching().for_each(|dir| dir.resources().set_spare_memory(spare / dirs));
+    };
     // A simulation must not depend on its host.
-    if matches!(parts.offload, Offload::Inline) || dir.resources().cache_bytes() == 0 {
-        return None;
+    if parts.offload == Offload::Threads {
+        parts.every(interval(&parts), interval(&parts), share).await;
     }
-    let spare = Machine::available_memory()?.cast_signed() - parts.config.machine().memory.cast_signed() / 4;
-    Some(spare / i64::try_from(parts.dirs.len()).ok()?)
 }

@@ -165,7 +165,7 @@ fn a_reference_is_stored_unresolved_and_needs_the_brokers_consent() {
         "sasl.jaas.config=PlainLoginModule required user_m=\"s3cret\";",
         SHORT_SESSIONS,
     ];
-    let source = Node::start_with_listener(Some(&format!("SASL_PLAINTEXT://{address}")), &users).unwrap();
+    let mut source = Node::start_with_listener(Some(&format!("SASL_PLAINTEXT://{address}")), &users).unwrap();
     wait_ready(&source);
     succeeds(&source, "topic create t");
     let [secrets, config] = ["secrets", "config"].map(|name| source.data().with_extension(name).display().to_string());
@@ -204,6 +204,15 @@ fn a_reference_is_stored_unresolved_and_needs_the_brokers_consent() {
     }
     let stored = String::from_utf8_lossy(&stored);
     assert!(stored.contains(&format!("{secrets}:mirror}}")) && !stored.contains("s3cret"));
+
+    // New connections use the secret that the broker holds.
+    std::fs::remove_file(&secrets).unwrap();
+    crate::security::files::wait_for_doctor(&node, "cannot reload the keys or credentials of mirror m");
+    assert!(node.get("/metrics").unwrap().contains("goatq_tls_reload_failed{listener=\"mirror:m\"} 1"));
+    source.kill().unwrap();
+    source.restart().unwrap();
+    wait_until("a write", || Ok(super::write(&source, "t", "later").ok())).unwrap();
+    wait_for(&node, "t", "mirroring", 1);
 }
 
 #[test]

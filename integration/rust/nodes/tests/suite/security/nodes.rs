@@ -34,7 +34,7 @@ impl Topology {
         SocketAddr::from(([127, 0, 0, 1], self.ports[id]))
     }
 
-    fn start(&self, id: usize, extra: &[&str]) -> Node {
+    pub(super) fn start(&self, id: usize, extra: &[&str]) -> Node {
         let (controller, protocol) = (self.address(0), self.protocol);
         let mut listeners = format!("INTERNAL://{}", self.address(id));
         if id == 1 {
@@ -71,7 +71,7 @@ impl Topology {
 }
 
 /// Writes with `acks=all` to both nodes until `is_done`, and reads everything back.
-fn replicate(nodes: &[Node; 2], is_done: impl Fn() -> bool) {
+pub(super) fn replicate(nodes: &[Node; 2], is_done: impl Fn() -> bool) {
     wait_for_brokers(&nodes[0], 2).unwrap();
     assert_eq!(create_topic(&nodes[0], "copies", 2, 2).unwrap().0, 0);
     let writer = Writer::start(client::config_of(nodes), "copies", 2).unwrap();

@@ -21,11 +21,11 @@ const BROKER: i8 = 4;
 type Session = StreamOwned<ClientConnection, TcpStream>;
 
 /// Replaces `@` with the directory of the test certificates.
-fn expand(text: &str) -> String {
+pub(super) fn expand(text: &str) -> String {
     text.replace('@', FILES)
 }
 
-fn start(protocol: &str, more: &[&str]) -> (Node, SocketAddr) {
+pub(super) fn start(protocol: &str, more: &[&str]) -> (Node, SocketAddr) {
     let address = SocketAddr::from(([127, 0, 0, 1], free_port().unwrap()));
     let common = [
         "ssl.key.location=@node.key",
@@ -52,7 +52,7 @@ fn ping(session: &mut Session) -> io::Result<()> {
     session.read_exact(&mut vec![0; u32::from_be_bytes(size) as usize])
 }
 
-fn connect(address: SocketAddr, certificate: &str, trusted: &str) -> io::Result<Session> {
+pub(super) fn connect(address: SocketAddr, certificate: &str, trusted: &str) -> io::Result<Session> {
     let files = [("key", "node.key"), ("certificate", certificate), ("ca", trusted)];
     let client =
         ClientTls::new(&files.map(|(kind, name)| (format!("ssl.{kind}.location"), format!("{FILES}{name}"))).into());
@@ -61,7 +61,7 @@ fn connect(address: SocketAddr, certificate: &str, trusted: &str) -> io::Result<
     ping(&mut session).map(|()| session)
 }
 
-fn wait_for_metric(node: &Node, sample: &str) {
+pub(super) fn wait_for_metric(node: &Node, sample: &str) {
     wait_until(sample, || Ok(node.get("/metrics")?.contains(sample).then_some(()))).unwrap();
 }
 
