@@ -18,6 +18,7 @@ use goatq_net::reloads::{Name, Reloads};
 use goatq_net::transport::{Stream, Transport};
 use goatq_runtime::threads::offload::Offload;
 use goatq_security::Properties;
+use goatq_security::names;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
@@ -27,6 +28,8 @@ pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The head start of a node's name over the address from which the node has connected.
 const NAME_HEAD_START: Duration = Duration::from_millis(250);
+/// The timeout for the last address of a name. It is short, because a replaced node returns at another address.
+const LAST_ADDRESS_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Returns the timeout for the next handshakes with a node, after the last took or failed in `elapsed`.
 pub(crate) fn next_handshake_timeout(elapsed: Duration) -> Duration {
@@ -108,18 +111,30 @@ impl NodeDialer {
     }
 
     /// Opens a TCP connection by the endpoint's name. If that hangs or fails, as with a stale DNS cache, also tries the
-    /// address from which `node` has recently connected. `limit` applies to each attempt.
+    /// address from which `node` has recently connected, and the name's last addresses. `limit` bounds each attempt.
     pub async fn open(&self, node: Option<i32>, endpoint: &Endpoint, limit: Duration) -> io::Result<Opened> {
         let address = || self.recent_address(node?, endpoint);
         let connect = |address: Option<IpAddr>| async move {
-            let stream = self.transport.connect_within(&address?.to_string(), endpoint.port, limit).await.ok()?;
-            Some(Opened { stream, is_by_address: true })
+            let others = self.last_addresses(endpoint).into_iter().filter(|last| Some(*last) != address);
+            let others = others.map(|last| (last, LAST_ADDRESS_TIMEOUT));
+            for (address, limit) in address.map(|recent| (recent, limit)).into_iter().chain(others) {
+                if let Ok(stream) = self.transport.connect_within(&address.to_string(), endpoint.port, limit).await {
+                    return Some(Opened { stream, is_by_address: true });
+                }
+            }
+            None
         };
         let known = address();
         let late = async {
             tokio::time::sleep(NAME_HEAD_START).await;
-            let Some(opened) = connect(known).await else { return std::future::pending().await };
-            opened
+            match connect(known).await {
+                Some(opened) => Ok(opened),
+                None if self.last_addresses(endpoint).is_empty() => std::future::pending().await,
+                // The node may return long before the lookup ends. That goes on, and the caller's next attempt joins it.
+                None => {
+                    Err(io::Error::new(io::ErrorKind::TimedOut, "no answer from the name server or the last address"))
+                }
+            }
         };
         let error = tokio::select! {
             biased;
@@ -129,7 +144,7 @@ impl NodeDialer {
                 Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => return Err(error),
                 Err(error) => error,
             },
-            opened = late => return Ok(opened),
+            opened = late => return opened,
         };
         let is_tried = |address: &IpAddr| error.kind() == io::ErrorKind::TimedOut && Some(*address) == known;
         let untried = address().filter(|address| !is_tried(address));
@@ -140,6 +155,14 @@ impl NodeDialer {
     fn recent_address(&self, node: i32, endpoint: &Endpoint) -> Option<IpAddr> {
         let address = self.addresses.get()?.get(node).filter(|_| endpoint.host.parse::<IpAddr>().is_err())?;
         (self.protocol(endpoint) != SecurityProtocol::SaslPlaintext).then_some(address)
+    }
+
+    /// Returns the last addresses of a name that does not resolve now. Those of a denied name may have a new owner, so
+    /// SASL without TLS uses them only while the name server is silent.
+    fn last_addresses(&self, endpoint: &Endpoint) -> Vec<IpAddr> {
+        let shows_credentials = self.protocol(endpoint) == SecurityProtocol::SaslPlaintext;
+        let stale = names::stale(&endpoint.host).filter(|stale| !(stale.is_denied && shows_credentials));
+        stale.map(|stale| stale.addresses).unwrap_or_default()
     }
 
     /// This node's own protocol for the listener overrides the one that the peer registered.

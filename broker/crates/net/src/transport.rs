@@ -158,7 +158,7 @@ impl Transport {
             return Ok(Stream::new(Connected::Pipe(pipe)));
         }
         let mut last_error = io::Error::new(io::ErrorKind::InvalidInput, "the name has no address");
-        for address in tokio::net::lookup_host((host, port)).await? {
+        for address in goatq_security::names::resolve(host, port).await? {
             match tokio::time::timeout(limit, tokio::net::TcpStream::connect(address)).await.map_err(timed_out) {
                 Ok(Ok(socket)) => return socket.set_nodelay(true).map(|()| Stream::new(Connected::Socket(socket))),
                 Ok(Err(error)) | Err(error) => last_error = error,

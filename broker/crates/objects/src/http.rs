@@ -62,10 +62,8 @@ impl Connector {
         if let Some(count) = values.parse(Name::PoolMaxIdlePerHost, |text| text.parse().ok())? {
             builder = builder.pool_max_idle_per_host(count);
         }
-        if values.flag(Name::RandomizeAddresses)? {
-            builder = builder.dns_resolver(ShuffledAddresses);
-        }
         builder = builder
+            .dns_resolver(Resolver { shuffles: values.flag(Name::RandomizeAddresses)? })
             .http2_max_frame_size(values.parse(Name::Http2MaxFrameSize, |text| text.parse::<u32>().ok())?)
             .http2_keep_alive_while_idle(values.flag(Name::Http2KeepAliveWhileIdle)?);
         // A decompressed response would not have the object's size.
@@ -124,14 +122,20 @@ impl Values<'_> {
     }
 }
 
-/// Spreads connections over a store's addresses.
-struct ShuffledAddresses;
+/// Looks names up on the process's threads for that. The client's own resolver would take a thread for each attempt.
+struct Resolver {
+    /// Whether to spread connections over a store's addresses.
+    shuffles: bool,
+}
 
-impl dns::Resolve for ShuffledAddresses {
+impl dns::Resolve for Resolver {
     fn resolve(&self, name: dns::Name) -> dns::Resolving {
+        let shuffles = self.shuffles;
         Box::pin(async move {
-            let mut addresses = Vec::from_iter(tokio::net::lookup_host((name.as_str(), 0)).await?);
-            addresses.shuffle(&mut rand::rng());
+            let mut addresses = goatq_security::names::resolve(name.as_str(), 0).await?;
+            if shuffles {
+                addresses.shuffle(&mut rand::rng());
+            }
             Ok(Box::new(addresses.into_iter()) as dns::Addrs)
         })
     }
