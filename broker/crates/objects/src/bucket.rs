@@ -2,13 +2,14 @@
 
 use std::fmt;
 use std::ops::Range;
+use std::panic::AssertUnwindSafe;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::stream::{BoxStream, try_unfold};
-use futures_util::{StreamExt, TryStreamExt};
+use futures_util::{FutureExt, StreamExt, TryStreamExt};
 use object_store::{GetOptions, MultipartUpload, ObjectStore, ObjectStoreExt};
 use tokio::runtime::Handle;
 
@@ -104,9 +105,11 @@ impl Bucket {
         request: impl Future<Output = object_store::Result<T>>,
     ) -> Result<T> {
         let limit = self.timeout.map_or(Duration::MAX, |timeout| timeout_for(timeout, bytes));
-        let reason = match tokio::time::timeout(limit, request).await {
-            Ok(Ok(value)) => return Ok(value),
-            Ok(Err(error)) => {
+        // `object_store` panics on credentials that do not fit into a header. That must not end the caller's task.
+        let reason = match tokio::time::timeout(limit, AssertUnwindSafe(request).catch_unwind()).await {
+            Ok(Ok(Ok(value))) => return Ok(value),
+            Ok(Err(_)) => "the client panicked; check the credentials that it was given".to_owned(),
+            Ok(Ok(Err(error))) => {
                 let reason = self.secrets.describe(&error);
                 let lacks_bucket = ["NoSuchBucket", "ContainerNotFound"].iter().any(|code| reason.contains(code));
                 if matches!(error, object_store::Error::NotFound { .. }) && !lacks_bucket {
@@ -164,8 +167,12 @@ impl Bucket {
             let found = self.store.get_opts(key, options).await?;
             received.reserve_exact(found.range.end.min(range.end).saturating_sub(start) as usize);
             let read = found.into_stream().try_for_each(|chunk| {
-                received.extend_from_slice(&chunk);
                 next += chunk.len() as u64;
+                if next > range.end {
+                    let source = "the response is longer than what was asked for".into();
+                    return std::future::ready(Err(object_store::Error::Generic { store: "HTTP client", source }));
+                }
+                received.extend_from_slice(&chunk);
                 std::future::ready(Ok(()))
             });
             match read.await {

@@ -5,7 +5,7 @@ use serde::de::DeserializeOwned;
 
 use super::{Bucket, Key, ObjectError, Result};
 
-const MAX_BYTES: u64 = 256 << 20;
+pub(super) const MAX_BYTES: u64 = 256 << 20;
 
 fn first_line(json: &[u8]) -> String {
     format!("{{\"version\":1,\"crc32c\":\"{:08x}\"}}\n", crc32c::crc32c(json))

@@ -10,6 +10,7 @@ use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use http_body_util::{BodyExt, BodyStream, StreamBody};
 use object_store::client::{HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpResponseBody, HttpService};
+use reqwest::header::{CONTENT_LENGTH, HeaderMap};
 use reqwest::{Method, StatusCode};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
@@ -20,6 +21,9 @@ const CHUNK_BYTES: usize = 64 << 10;
 const MAX_BUFFERED_BYTES: usize = 4 << 20;
 /// How much of a response an attempt reads itself. The largest page of a listing fits.
 const MAX_READ_AHEAD_BYTES: usize = 8 << 20;
+/// The limit for a response that is no object, such as a listing or credentials. `object_store` reads those whole.
+const MAX_RESPONSE_BYTES: u64 = 4 * MAX_READ_AHEAD_BYTES as u64;
+const MAX_ERROR_BYTES: u64 = 1 << 20;
 /// The pauses before the further attempts of a request that has outlasted the retry period.
 const LATE_BACKOFFS: [Duration; 3] = [Duration::from_millis(100), Duration::from_millis(500), Duration::from_secs(2)];
 /// A store that leaves this many attempts unanswered is down.
@@ -94,7 +98,8 @@ impl TransferClient {
             StatusCode::PARTIAL_CONTENT => 1,
             _ => 0,
         };
-        let body = read_ahead(download(body, self.timeout), wanted_bytes).await?;
+        let body = download(body, self.timeout, max_body_bytes(head.status, &head.headers));
+        let body = read_ahead(body, wanted_bytes).await?;
         Ok(HttpResponse::from_parts(head, body))
     }
 
@@ -123,10 +128,28 @@ impl TransferClient {
     }
 }
 
-fn download(body: HttpResponseBody, limit: Duration) -> HttpResponseBody {
-    HttpResponseBody::new(StreamBody::new(stream::try_unfold(body, move |mut body| async move {
+/// Returns how long a body may be, so that an endless one cannot use up the memory.
+fn max_body_bytes(status: StatusCode, headers: &HeaderMap) -> u64 {
+    let declared = headers.get(CONTENT_LENGTH).and_then(|value| value.to_str().ok()?.parse().ok());
+    match declared {
+        _ if !status.is_success() => MAX_ERROR_BYTES,
+        // The bucket stops at the end of its range.
+        _ if status == StatusCode::PARTIAL_CONTENT => u64::MAX,
+        // No larger object is read whole.
+        Some(bytes) if bytes <= super::document::MAX_BYTES => bytes,
+        _ => MAX_RESPONSE_BYTES,
+    }
+}
+
+fn download(body: HttpResponseBody, limit: Duration, max_bytes: u64) -> HttpResponseBody {
+    HttpResponseBody::new(StreamBody::new(stream::try_unfold((body, 0), move |(mut body, mut bytes)| async move {
         let frame = timeout(limit, body.frame()).await.map_err(|_| stalled(limit))?.transpose()?;
-        Result::Ok(frame.map(|frame| (frame, body)))
+        bytes += frame.as_ref().and_then(|frame| frame.data_ref()).map_or(0, Bytes::len) as u64;
+        if bytes > max_bytes {
+            let reason = format!("the response is longer than {max_bytes} bytes");
+            return Err(HttpError::new_boxed(HttpErrorKind::Decode, reason.into()));
+        }
+        Ok(frame.map(|frame| (frame, (body, bytes))))
     })))
 }
 

@@ -187,3 +187,39 @@ async fn an_upload_that_the_store_has_forgotten_succeeds_only_if_its_object_exis
         assert_eq!(result.is_ok(), has_object, "{result:?}");
     }
 }
+
+/// Responds to every request with `head` and a body that never ends.
+async fn respond_endlessly(listener: TcpListener, head: &str) {
+    let head = format!("HTTP/1.1 {head}\r\n{OBJECT}\r\n\r\n");
+    let body = vec![b' '; 1 << 20];
+    loop {
+        let mut stream = accept(&listener).await;
+        stream.write_all(head.as_bytes()).await.unwrap();
+        while stream.write_all(&body).await.is_ok() {}
+    }
+}
+
+#[tokio::test]
+async fn an_endless_response_fails_its_request() {
+    for head in ["200 ", "200 \r\ncontent-length: 999999999999", "403 "] {
+        let (listener, bucket, key) = store("60s").await;
+        tokio::spawn(respond_endlessly(listener, head));
+        let error = bucket.folders(&key).await.unwrap_err();
+        assert!(error.to_string().contains("the response is longer"), "{head}: {error}");
+    }
+    let (listener, bucket, key) = store("60s").await;
+    tokio::spawn(respond_endlessly(listener, "206 \r\ncontent-range: bytes 0-39/40\r\ncontent-length: 999999999999"));
+    let error = bucket.get_range(&key, 0..40).await.unwrap_err();
+    assert!(error.to_string().contains("the response is longer"), "{error}");
+}
+
+#[tokio::test]
+async fn credentials_that_fit_into_no_header_fail_the_request_and_not_its_task() {
+    let credentials =
+        object_store::aws::AmazonS3Builder::new().with_access_key_id("test").with_secret_access_key("test");
+    let store = credentials.with_token("two\nlines").with_bucket_name("bucket").with_endpoint("https://127.0.0.1:1");
+    let connector = crate::http::Connector { ssl: Default::default(), ca_bundle: None, retry: STEP };
+    let bucket = Bucket::new(std::sync::Arc::new(store.with_http_connector(connector).build().unwrap()));
+    let error = bucket.size(&Key::from("object")).await.unwrap_err();
+    assert!(error.to_string().contains("check the credentials"), "{error}");
+}
