@@ -22,6 +22,7 @@ use goatq_rpc::mirror::{MirrorError, MirrorResponse};
 use goatq_rpc::restore::{BeginRestore, Begun};
 
 use super::RequestContext;
+use super::common::outside::unless_stopped;
 
 /// How long one request pauses compaction.
 const COMPACTION_PAUSE: Duration = Duration::from_secs(20);
@@ -109,7 +110,9 @@ async fn begin(cx: &RequestContext, restore: &BeginRestore) -> Result<Begun, Mir
         cx.log_change("began restore", &restore.name, format_args!("topics={}", restore.topics.len()));
     }
     let mut flags = restore.topics.iter().filter_map(|topic| topic.configs.get("remote.storage.enable"));
-    if flags.any(|flag| flag.trim().eq_ignore_ascii_case("true")) && cx.node.tiering.needs_claim().await {
+    if flags.any(|flag| flag.trim().eq_ignore_ascii_case("true"))
+        && unless_stopped(cx, cx.node.tiering.needs_claim()).await == Some(true)
+    {
         let warning = "tiered topics stay on local disks in full, because this cluster has not claimed its object store; \
                        if no other cluster needs those objects, run `goatq cluster claim-store`";
         begun.warnings.push(warning.to_owned());

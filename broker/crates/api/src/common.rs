@@ -21,6 +21,7 @@ pub(super) mod librdkafka;
 pub(crate) mod listings;
 pub(super) mod mutation_quota;
 pub(super) mod old_clients;
+pub(super) mod outside;
 pub(super) mod owners;
 pub(super) mod partition_error;
 pub(super) mod peer;

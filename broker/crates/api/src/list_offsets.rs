@@ -23,6 +23,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::RequestContext;
 use super::common::current_metadata::await_new_topics;
+use super::common::outside::unless_stopped;
 use super::common::partition_error::{find_replica, leader_code, read_code};
 
 /// Replica id of consumers.
@@ -153,7 +154,10 @@ async fn find_in(
     }
     let lookup = look_up(partition, timestamp, isolation);
     let found = match partition.is_tiered() {
-        true => timeout_at(remote_deadline, lookup).await.map_err(|_| ErrorCode::RequestTimedOut)?,
+        true => {
+            let found = unless_stopped(cx, timeout_at(remote_deadline, lookup)).await;
+            found.and_then(Result::ok).ok_or(ErrorCode::RequestTimedOut)?
+        }
         false => lookup.await,
     };
     found.map_err(|error| {

@@ -18,12 +18,14 @@ use goatq_rpc::mirror::{
 };
 
 use super::RequestContext;
+use super::common::outside::unless_stopped;
 
 const MAX_REQUEST_BYTES: usize = 4 << 20;
 
 pub(super) async fn handle(cx: RequestContext, body: Bytes) -> Outcome {
-    let response = respond(&cx, body).await.unwrap_or_else(|error| MirrorResponse::new::<()>(&Err(error)));
-    cx.reply(&response)
+    let response = unless_stopped(&cx, Box::pin(respond(&cx, body))).await;
+    let response = response.unwrap_or_else(|| Err(MirrorError::unavailable("the broker is stopping; try again")));
+    cx.reply(&response.unwrap_or_else(|error| MirrorResponse::new::<()>(&Err(error))))
 }
 
 async fn respond(cx: &RequestContext, body: Bytes) -> Result<MirrorResponse, MirrorError> {

@@ -13,6 +13,7 @@ use goatq_protocol::wire::Versioned;
 use goatq_rpc::tiered_store::{CLAIM, RemoteSize, SIZES, TieredStoreRequest, TieredStoreResponse, VERSION};
 
 use super::RequestContext;
+use super::common::outside::unless_stopped;
 use super::common::submit::{WireError, error_fields, refusal};
 
 pub(super) async fn handle(cx: RequestContext, body: Bytes) -> Outcome {
@@ -45,7 +46,10 @@ async fn claim(cx: &RequestContext, force: bool) -> Result<TieredStoreResponse, 
         );
         return Err((ErrorCode::InvalidRequest, message.into()));
     }
-    let missing = cx.node.tiering.take_over(force).await.map_err(|error| {
+    let Some(claimed) = unless_stopped(cx, cx.node.tiering.take_over(force)).await else {
+        return Err((ErrorCode::RequestTimedOut, format!("Node {} is stopping. Try again.", cx.node.id).into()));
+    };
+    let missing = claimed.map_err(|error| {
         let code = match error {
             TierError::Controller(_) | TierError::Raced => ErrorCode::RequestTimedOut,
             _ => ErrorCode::PolicyViolation,

@@ -232,6 +232,22 @@ fn mistakes_are_named_and_credentials_stay_hidden() {
 }
 
 #[test]
+fn a_request_that_waits_for_a_silent_source_does_not_hold_up_a_stop() {
+    let mut node = start(&[], &[]);
+    let source = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    source.set_nonblocking(true).unwrap();
+    let mut create = Command::new(binary().unwrap());
+    create.args(["mirror", "create", "m", "--yes", "-b", &node.bootstrap(), "--source"]);
+    create.arg(source.local_addr().unwrap().to_string());
+    let command = std::thread::spawn(move || create.output().unwrap());
+    let _connection = wait_until("the node connects to the source", || Ok(Some(source.accept()?))).unwrap();
+    assert!(node.terminate().unwrap().success());
+    assert!(!node.log().contains("shutdown timed out"));
+    let output = command.join().unwrap();
+    assert!(String::from_utf8_lossy(&output.stderr).contains("the broker is stopping"), "{output:?}");
+}
+
+#[test]
 fn a_mirror_uses_only_the_files_and_urls_that_the_broker_allows() {
     let folder = tempfile::tempdir().unwrap();
     let [listed, unlisted, config] =
