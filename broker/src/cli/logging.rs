@@ -1,7 +1,10 @@
 //! Logging setup. Logs go to standard error, as text on a terminal and as JSON lines otherwise.
 
+mod dropped;
 mod flood;
 mod names;
+mod queue;
+mod writer;
 
 use std::io::IsTerminal;
 
@@ -13,8 +16,10 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer, Registry, fmt, reload};
 
+pub(super) use dropped::report_drops;
 use flood::Limited;
 use names::LoggerNames;
+pub(super) use writer::LogWriter;
 
 /// Returns the filter used when `GOATQ_LOG` has no level. openraft is restricted because it logs every heartbeat at info
 /// and every connection attempt at warn.
@@ -39,14 +44,14 @@ fn with_default_level(directives: &str, default: String) -> String {
 }
 
 /// Initializes logging for the process and returns a handle for changing levels.
-pub(super) fn init() -> anyhow::Result<Loggers> {
+pub(super) fn init(writer: &LogWriter) -> anyhow::Result<Loggers> {
     let filter_spec = with_default_level(&std::env::var("GOATQ_LOG").unwrap_or_default(), default_filter());
     let filter = EnvFilter::try_new(with_targets(&filter_spec)).with_context(|| format!("GOATQ_LOG={filter_spec}"))?;
     let (filter, handle) = reload::Layer::new(filter);
     let lines: Box<dyn Layer<Registry> + Send + Sync> = if std::io::stderr().is_terminal() {
         Box::new(
             fmt::layer()
-                .with_writer(std::io::stderr)
+                .with_writer(writer.clone())
                 .with_target(false)
                 .compact()
                 .map_event_format(Limited::new)
@@ -57,7 +62,7 @@ pub(super) fn init() -> anyhow::Result<Loggers> {
             fmt::layer()
                 .json()
                 .flatten_event(true)
-                .with_writer(std::io::stderr)
+                .with_writer(writer.clone())
                 .map_event_format(|json| Limited::new(LoggerNames(json)))
                 .with_filter(filter),
         )

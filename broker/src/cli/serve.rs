@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
+use goatq_cli::exit::format_error_chain;
 use goatq_cli::signals;
 use goatq_config::listener::SecurityProtocol;
 use goatq_config::machine::{Machine, raise_open_files};
@@ -20,6 +21,7 @@ use rand::rngs::SysRng;
 use tokio_util::sync::CancellationToken;
 
 use super::load::{Loaded, load};
+use super::logging::LogWriter;
 use super::{SettingsArgs, logging, version};
 use crate::server::assembly::{NodeOptions, RunningNode};
 
@@ -27,10 +29,22 @@ use crate::server::assembly::{NodeOptions, RunningNode};
 const START_STEP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Runs the node until it is signalled or fails. The exit code indicates whether the shutdown was clean.
+///
+/// A node prints only through the [`LogWriter`], because a write to standard error or output may block for good.
 pub(super) fn run(args: &SettingsArgs) -> anyhow::Result<ExitCode> {
+    let writer = LogWriter::of_process().context("failed to start the thread that writes the log")?;
+    let exit_code = run_node(args, &writer).unwrap_or_else(|error| {
+        writer.print_failure(format!("goatq: {}\n", format_error_chain(&error)));
+        ExitCode::FAILURE
+    });
+    writer.flush();
+    Ok(exit_code)
+}
+
+fn run_node(args: &SettingsArgs, writer: &LogWriter) -> anyhow::Result<ExitCode> {
     signals::set_limit(Some(START_STEP_TIMEOUT));
     let stop = signals::graceful().context("cannot handle SIGTERM and SIGINT")?;
-    let loggers = logging::init()?;
+    let loggers = logging::init(writer)?;
     // Raise the limit before detecting the machine, because the connection and open file limits derive from it.
     raise_open_files();
     // The main thread runs metadata, coordinators, background tasks and HTTP.
@@ -62,11 +76,12 @@ pub(super) fn run(args: &SettingsArgs) -> anyhow::Result<ExitCode> {
             return Ok(ExitCode::SUCCESS);
         };
         signals::set_limit(None);
+        logging::report_drops(writer, &node.node().metrics, node.health().clone());
         if let Some(file) = file {
             tracing::info!(file = %file.display(), "loaded configuration file");
         }
         if !stop.is_cancelled() {
-            print_banner(&node);
+            writer.print_banner(banner(&node));
         }
         anyhow::Ok(serve(node, &stop).await)
     });
@@ -132,31 +147,32 @@ fn client_options(security: SecurityProtocol) -> String {
     options
 }
 
-/// Prints the node's addresses and example client commands.
-fn print_banner(node: &RunningNode) {
+/// Returns the node's addresses and example client commands.
+fn banner(node: &RunningNode) -> String {
+    let mut lines = Vec::new();
     let (shared, config) = (node.node(), node.node().config.current());
     let dirs: Vec<_> = config.log.dirs.iter().map(|dir| dir.display().to_string()).collect();
-    println!("goatq {}: node {} of cluster {}", version::NUMBER, shared.id(), shared.image().cluster_id);
+    lines.push(format!("goatq {}: node {} of cluster {}", version::NUMBER, shared.id(), shared.image().cluster_id));
     for (name, address) in node.addresses() {
-        println!("  kafka    {name}://{address}");
+        lines.push(format!("  kafka    {name}://{address}"));
     }
     for (name, address) in node.quorum_addresses() {
-        println!("  quorum   {name}://{address}");
+        lines.push(format!("  quorum   {name}://{address}"));
     }
-    println!("  data     {}", dirs.join(", "));
+    lines.push(format!("  data     {}", dirs.join(", ")));
     if let Some(settings) = shared.config.http() {
         let scheme = if settings.has_tls { "https" } else { "http" };
         if let Some(http) = node.http_address() {
-            println!("  metrics  {scheme}://{http}/metrics  (health: /healthz, /readyz)");
+            lines.push(format!("  metrics  {scheme}://{http}/metrics  (health: /healthz, /readyz)"));
             if settings.has_console(http) {
-                println!("  console  {scheme}://{http}/");
+                lines.push(format!("  console  {scheme}://{http}/"));
             }
         }
         if let Some(registry) = node.schema_registry_address() {
-            println!("  schemas  {scheme}://{registry}");
+            lines.push(format!("  schemas  {scheme}://{registry}"));
         }
         if let Some(sqs) = node.sqs_address() {
-            println!("  sqs      {scheme}://{sqs}");
+            lines.push(format!("  sqs      {scheme}://{sqs}"));
         }
     }
     let listeners = config.network.listeners.iter();
@@ -166,9 +182,9 @@ fn print_banner(node: &RunningNode) {
         let options = client_options(listener.security);
         let host =
             if address.ip().is_unspecified() { format!("localhost:{}", address.port()) } else { address.to_string() };
-        println!("Try it, in another terminal:");
-        println!("  echo hello | goatq topic produce greetings -b {host}{options}");
-        println!("  goatq topic consume greetings --exit -b {host}{options}");
+        lines.push("Try it, in another terminal:".to_owned());
+        lines.push(format!("  echo hello | goatq topic produce greetings -b {host}{options}"));
+        lines.push(format!("  goatq topic consume greetings --exit -b {host}{options}"));
     }
-    println!("Stop it with Ctrl-C.");
+    lines.join("\n") + "\nStop it with Ctrl-C.\n"
 }

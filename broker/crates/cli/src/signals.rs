@@ -4,6 +4,7 @@
 //! its own handles the signals, so that they work whatever the command is waiting for.
 
 use std::io;
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -17,6 +18,7 @@ const ABORT_LIMIT: Duration = Duration::from_secs(5);
 
 static STATE: Mutex<State> =
     Mutex::new(State { is_listening: false, graceful: None, abort: None, limit: None, is_finished: false });
+static BEFORE_EXIT: OnceLock<fn()> = OnceLock::new();
 
 struct State {
     is_listening: bool,
@@ -64,6 +66,11 @@ pub fn set_finished() {
     STATE.lock().is_finished = true;
 }
 
+/// Sets what runs when a signal ends the process. It must return within a bounded time.
+pub fn before_exit(last_step: fn()) {
+    BEFORE_EXIT.get_or_init(|| last_step);
+}
+
 fn listen() -> io::Result<()> {
     if std::mem::replace(&mut STATE.lock().is_listening, true) {
         return Ok(());
@@ -97,6 +104,9 @@ fn listen() -> io::Result<()> {
     #[expect(clippy::disallowed_methods, reason = "the main thread may be waiting for a disk or a terminal")]
     let run = move || {
         let exit_code = runtime.block_on(abort_after(wait, hangup));
+        if let Some(last_step) = BEFORE_EXIT.get() {
+            last_step();
+        }
         std::process::exit(if STATE.lock().is_finished { 0 } else { exit_code })
     };
     std::thread::Builder::new().name("signals".into()).spawn::<_, ()>(run).map(drop)

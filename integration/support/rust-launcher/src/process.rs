@@ -10,6 +10,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 /// Time allowed for a killed process to exit. It may be blocked on a disk.
 const KILL_TIMEOUT: Duration = Duration::from_secs(40);
+const LOG_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_INTERVALS: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(200));
 /// Lines of output in an error.
 const REPORTED_LINES: usize = 40;
@@ -95,6 +96,19 @@ impl Process {
         let files =
             std::fs::read_dir(format!("/proc/{}/fd", self.pid.as_raw_nonzero())).into_iter().flatten().flatten();
         Ok(files.filter_map(|file| std::fs::read_link(file.path()).ok()).any(|name| names.contains(&name)))
+    }
+
+    /// Waits until the thread that writes a node's log has nothing to do. Gives up on a log that never rests.
+    pub fn wait_for_log(&self) {
+        let is_writing = |thread: std::fs::DirEntry| {
+            let stat = std::fs::read_to_string(thread.path().join("stat")).unwrap_or_default();
+            stat.contains("(log-writer) R") || stat.contains("(log-writer) D")
+        };
+        let threads = || std::fs::read_dir(format!("/proc/{}/task", self.pid.as_raw_nonzero())).into_iter().flatten();
+        let start = Instant::now();
+        while threads().flatten().any(is_writing) && start.elapsed() < LOG_TIMEOUT {
+            pause(start);
+        }
     }
 
     /// Returns the exit status, once the process has exited. A daemon has none.

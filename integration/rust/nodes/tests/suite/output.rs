@@ -1,6 +1,7 @@
 //! What operators read: consumer lag and labels in `/metrics`, and commands whose output cannot be written.
 
 use std::collections::BTreeSet;
+use std::io::{BufRead, BufReader, PipeReader, PipeWriter, Write};
 use std::process::Command;
 
 use goatq_integration::client::{self, CLIENT_TIMEOUT};
@@ -13,6 +14,7 @@ use goatq_protocol::message::delete_records::{DeleteRecordsPartition, DeleteReco
 use goatq_protocol::message::offset_commit::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use goatq_protocol::message::{FindCoordinatorRequest, MetadataRequest, OffsetCommitRequest};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
+use rustix::fs::{OFlags, fcntl_setfl};
 use rustix::process::{Pid, Signal, kill_process};
 
 fn produce(node: &Node, topic: &str, partition: i32, records: usize) {
@@ -162,6 +164,49 @@ fn a_node_serves_while_its_output_is_closed() {
     kill_process(Pid::from_child(&node), Signal::TERM).unwrap();
     assert_eq!(node.wait().unwrap().code(), Some(0));
     served.unwrap();
+}
+
+/// Returns a pipe that is full of empty lines.
+fn full_pipe() -> (PipeReader, PipeWriter) {
+    let (reader, mut pipe) = std::io::pipe().unwrap();
+    fcntl_setfl(&pipe, OFlags::NONBLOCK).unwrap();
+    while pipe.write(b"\n").is_ok() {}
+    fcntl_setfl(&pipe, OFlags::empty()).unwrap();
+    (reader, pipe)
+}
+
+#[test]
+fn a_node_starts_serves_and_stops_while_nobody_reads_its_output() {
+    let data = tempfile::tempdir().unwrap();
+    let port = free_port().unwrap();
+    let listeners = format!("listeners=PLAINTEXT://127.0.0.1:{port}");
+    let (_reader, pipe) = full_pipe();
+    let mut command = goatq(&["serve", "--set", &listeners, "--set", "http.listener=127.0.0.1:0"]);
+    command.current_dir(data.path()).env("GOATQ_LOG", "debug").stdout(pipe.try_clone().unwrap()).stderr(pipe);
+    let mut node = command.spawn().unwrap();
+    let served = wait_until("the node creates a topic", || {
+        let created = goatq(&["topic", "create", "t", "-b", &format!("127.0.0.1:{port}")]).output()?;
+        Ok(created.status.success().then_some(()))
+    });
+    kill_process(Pid::from_child(&node), Signal::TERM).unwrap();
+    let status = wait_until("the node exits", || Ok(node.try_wait()?));
+    node.kill().unwrap();
+    served.unwrap();
+    assert_eq!(status.unwrap().code(), Some(0));
+}
+
+#[test]
+fn the_error_of_a_failed_start_waits_for_a_reader_but_not_for_long() {
+    let start = |pipe| goatq(&["serve", "--set", "node.id=none"]).stderr(pipe).spawn().unwrap();
+    let (_reader, pipe) = full_pipe();
+    let mut unread = start(pipe);
+    let (reader, pipe) = full_pipe();
+    let mut read = start(pipe);
+    let text: String = BufReader::new(reader).lines().map(Result::unwrap).collect();
+    assert!(text.starts_with("goatq: invalid configuration") && text.contains("node.id"), "{text}");
+    for node in [&mut read, &mut unread] {
+        assert_eq!(wait_until("the node exits", || Ok(node.try_wait()?)).unwrap().code(), Some(1));
+    }
 }
 
 #[test]
