@@ -11,6 +11,7 @@ mod disks;
 pub(crate) mod dry_run;
 pub mod error;
 mod format_marker;
+mod hosts;
 mod http;
 mod keys;
 mod listeners;

@@ -16,6 +16,7 @@ pub(super) mod group_description;
 pub(super) mod group_error;
 pub(super) mod group_membership;
 pub(super) mod group_protocols;
+pub(super) mod host_names;
 pub(super) mod join;
 pub(super) mod librdkafka;
 pub(crate) mod listings;

@@ -150,7 +150,7 @@ pub struct NetworkConfig {
     pub max_connections: usize,
     /// `max.connections.per.ip`.
     pub max_connections_per_ip: usize,
-    /// `max.connections.per.ip.overrides`; host names are resolved once, at start.
+    /// `max.connections.per.ip.overrides`. A running node adds the addresses of its host names as they resolve.
     pub max_connections_per_ip_overrides: BTreeMap<IpAddr, usize>,
     /// `max.connection.creation.rate`: new connections per second.
     pub max_connection_creation_rate: u32,

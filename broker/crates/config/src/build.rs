@@ -1,7 +1,9 @@
 //! Builds the typed broker configuration from the layered string values.
+//!
+//! A build reads no file and looks up no name. So settings that were valid at the start stay valid.
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, ToSocketAddrs};
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -16,6 +18,7 @@ use super::broker::{
 use super::check::{InvalidValue, list_items};
 use super::layers::Layers;
 use super::listener::{Listener, SecurityMap, SecurityProtocol};
+use super::live::hosts::{self, Hosts, PER_IP_OVERRIDES};
 use super::machine::Machine;
 use super::quorum;
 use super::table::RACK_AWARE_SELECTOR;
@@ -221,17 +224,8 @@ impl<'a> ConfigBuilder<'a> {
     }
 
     fn per_ip_overrides(&self) -> BuildResult<BTreeMap<IpAddr, usize>> {
-        let key = "max.connections.per.ip.overrides";
-        let mut overrides = BTreeMap::new();
-        for item in self.layers.list(key) {
-            let bad = || self.invalid(key, format!("{item:?} is not host:number, or the host is unknown"));
-            let (host, count) = item.rsplit_once(':').ok_or_else(bad)?;
-            let host = host.trim().trim_start_matches('[').trim_end_matches(']');
-            let count = count.trim().parse().map_err(|_| bad())?;
-            let addresses = (host, 0).to_socket_addrs().map_err(|_| bad())?;
-            overrides.extend(addresses.map(|address| (address.ip(), count)));
-        }
-        Ok(overrides)
+        let malformed = |item| self.invalid(PER_IP_OVERRIDES, format!("{item:?} is not host:number"));
+        hosts::limits(self.layers, &Hosts::new()).map_err(malformed)
     }
 
     fn buffer(&self, key: &'static str) -> BuildResult<Option<usize>> {

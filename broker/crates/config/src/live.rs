@@ -1,6 +1,8 @@
 //! A running node's configuration: static settings plus dynamic configs.
 
 mod diagnose;
+#[doc(hidden)]
+pub mod hosts;
 mod stored;
 mod unusable;
 
@@ -38,12 +40,13 @@ struct Current {
     groups: GroupSettings,
     /// Why stored dynamic configs are not in effect, by name.
     unusable: BTreeMap<String, String>,
+    hosts: hosts::Hosts,
 }
 
 impl Current {
     fn new(settings: Arc<Settings>, dynamic: Dynamic, config: Arc<BrokerConfig>) -> Self {
         let groups = GroupSettings::build(&BTreeMap::new(), &Layers { settings: &settings, dynamic: &dynamic });
-        Self { settings, dynamic: Arc::new(dynamic), config, groups, unusable: BTreeMap::new() }
+        Self { settings, dynamic: Arc::new(dynamic), config, groups, unusable: BTreeMap::new(), hosts: BTreeMap::new() }
     }
 }
 
@@ -213,14 +216,18 @@ impl LiveConfig {
     pub fn apply(&self, mut dynamic: Dynamic) -> Result<Arc<BrokerConfig>, ConfigErrors> {
         self.settings.references.resolve_dynamic(&mut dynamic).map_err(|problem| ConfigErrors(vec![problem]))?;
         let config = Arc::new(build(&self.settings, &dynamic, &self.machine)?);
-        self.publish(dynamic, config.clone(), BTreeMap::new());
-        Ok(config)
+        self.publish(dynamic, config, BTreeMap::new());
+        Ok(self.current())
     }
 
     fn publish(&self, dynamic: Dynamic, config: Arc<BrokerConfig>, unusable: BTreeMap<String, String>) {
         warn_about_ignored_keys(&self.dynamic(), &dynamic);
         let settings = self.current.read().settings.clone();
-        *self.current.write() = Current { unusable, ..Current::new(settings, dynamic, config) };
+        let next = Current::new(settings, dynamic, config);
+        let mut current = self.current.write();
+        *current = Current { unusable, hosts: std::mem::take(&mut current.hosts), ..next };
+        current.apply_hosts();
+        drop(current);
         self.changes.send_replace(());
     }
 

@@ -6,6 +6,7 @@ use super::BrokerConfig;
 use super::http::{LOGIN_LISTENER, tls_listener};
 use super::layers::Layers;
 use super::listener::{Listener, SecurityProtocol};
+use super::live::hosts::PER_IP_OVERRIDES;
 use super::{schemas, sqs};
 
 /// A violated constraint: the key to fix and the error message.
@@ -198,7 +199,7 @@ impl Rules<'_> {
         self.require(queued <= 0 || queued >= largest, "queued.max.request.bytes", || {
             format!("must be at least socket.request.max.bytes ({largest}), or -1")
         });
-        let possible = network.max_connections_per_ip > 0 || !network.max_connections_per_ip_overrides.is_empty();
+        let possible = network.max_connections_per_ip > 0 || self.layers.list(PER_IP_OVERRIDES).next().is_some();
         self.require(possible, "max.connections.per.ip", || {
             "can be 0 only if max.connections.per.ip.overrides is set; otherwise every connection is rejected"
                 .to_owned()

@@ -43,7 +43,7 @@ use tokio::sync::watch;
 
 use super::device::Device;
 use super::error::StartError;
-use super::listeners::Bound;
+use super::listeners::{Bound, follow_hosts};
 use super::network::{limits, net_config};
 use super::start::StartupContext;
 use super::storage::OpenDirs;
@@ -297,8 +297,9 @@ pub(super) fn serve_peers(
         let _context = transport.runtime().enter();
         Arc::new(Workers::current())
     };
-    let server = nodes.serve(settings, quorum_thread, service, network);
-    PeerServers { nodes: Some(Arc::new(server)), clients: None, client_service }
+    let server = Arc::new(nodes.serve(settings, quorum_thread, service, network));
+    follow_hosts(starting, server.clone(), limits(&config.network));
+    PeerServers { nodes: Some(server), clients: None, client_service }
 }
 
 /// Builds the broker registration request.

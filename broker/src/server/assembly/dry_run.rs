@@ -7,6 +7,7 @@ use std::path::Path;
 
 use goatq_auth::tls::TlsError;
 use goatq_config::LiveConfig;
+use goatq_config::live::hosts::PER_IP_OVERRIDES;
 use goatq_config::settings::Problem;
 use goatq_config::{schemas, sqs};
 use goatq_net::certificates;
@@ -15,7 +16,7 @@ use rustix::fs::{Access, access};
 use super::preflight;
 use super::storage::configured_or_known_cluster;
 
-/// Returns the reasons why a node with this configuration would not start on this host. Blocks.
+/// Returns the reasons why a node with this configuration would not start on this host, or would ignore a name. Blocks.
 pub(crate) fn dry_run(live: LiveConfig) -> Vec<Problem> {
     let (config, disk) = (live.current(), goatq_storage::io::default_disk());
     let mut problems = Vec::new();
@@ -57,6 +58,12 @@ pub(crate) fn dry_run(live: LiveConfig) -> Vec<Problem> {
             && let Err(error) = check_local(&address)
         {
             report(key, format!("cannot bind {address}: {error}"));
+        }
+    }
+    // The node would start, but the name is more likely a mistake than retired.
+    for host in live.limited_hosts() {
+        if let Err(error) = (&*host, 0).to_socket_addrs() {
+            report(PER_IP_OVERRIDES, format!("cannot resolve {host}, so it would match no client: {error}"));
         }
     }
     problems

@@ -1,5 +1,6 @@
 //! Starts the HTTP server, and adds logins and the console once the node can serve them.
 
+use std::io;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -46,7 +47,7 @@ pub(super) async fn start_http(starting: &StartupContext) -> Result<Option<Start
         );
     }
     let stop_thread = stopped.drop_guard();
-    let server = bind(&thread, "http.listener", address).await?;
+    let server = bind(starting, &thread, "http.listener", address).await?;
     let address = server.address();
     let access = Arc::new(Access {
         tls: starting.certificates.of(HTTP_LISTENER),
@@ -73,10 +74,20 @@ pub(super) async fn start_http(starting: &StartupContext) -> Result<Option<Start
 }
 
 /// Binds the address of the config `key` on the thread that will serve it.
-pub(super) async fn bind(thread: &Background, key: &str, address: String) -> Result<HttpServer, StartError> {
-    let named = format!("{address} ({key})");
-    let bound = thread.run(async move { HttpServer::bind(&address).await }).await;
-    bound.map_err(|source| StartError::Http { address: named, source })
+pub(super) async fn bind(
+    starting: &StartupContext,
+    thread: &Background,
+    key: &str,
+    address: String,
+) -> Result<HttpServer, StartError> {
+    let failed = |source| StartError::Http { address: format!("{address} ({key})"), source };
+    let mut bound = Err(io::ErrorKind::NotFound.into());
+    for resolved in starting.own_hosts.of_address(&address).map_err(failed)? {
+        if bound.is_err() {
+            bound = thread.run(async move { HttpServer::bind(&resolved.to_string()).await }).await;
+        }
+    }
+    bound.map_err(failed)
 }
 
 impl StartedHttp {

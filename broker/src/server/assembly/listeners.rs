@@ -1,14 +1,14 @@
 //! Binds the Kafka listeners, and serves them once the node is ready.
 
 use std::collections::BTreeMap;
-use std::io;
-use std::net::{SocketAddr, ToSocketAddrs};
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use goatq_api::Dispatcher;
-use goatq_config::BrokerConfig;
 use goatq_config::listener::Listener;
+use goatq_config::{BrokerConfig, LiveConfig};
 use goatq_net::handshakes::Handshakes;
+use goatq_net::limits::LimitConfig;
 use goatq_net::policy::ListenerPolicy;
 use goatq_net::server::{BoundListeners, ListenerSecurity, Server};
 use goatq_node::Node;
@@ -23,11 +23,10 @@ use super::network::{limits, net_config, sockets};
 use super::start::StartupContext;
 use crate::server::scrape::leaders::LeaderWatermarks;
 
-fn resolve(listener: &Listener) -> Result<SocketAddr, StartError> {
+fn resolve(starting: &StartupContext, listener: &Listener) -> Result<SocketAddr, StartError> {
     let host = if listener.host.is_empty() { "::" } else { &listener.host };
     let failed = |source| StartError::Resolve { listener: listener.name.clone(), host: host.to_owned(), source };
-    let mut addresses = (host, listener.port).to_socket_addrs().map_err(failed)?;
-    addresses.next().ok_or_else(|| failed(io::Error::from(io::ErrorKind::NotFound)))
+    Ok(starting.own_hosts.get(host, listener.port).map_err(failed)?[0])
 }
 
 /// Listeners that are bound but not yet served.
@@ -75,7 +74,7 @@ fn bind_all(
         bound.set_policy(&listener.name, policy(starting, &listener.name));
         // The policy runs TLS, with the certificates that are current for each connection.
         let security = ListenerSecurity { tls: None, login: listener.security.has_sasl() };
-        let address = match bound.bind(&listener.name, resolve(listener)?, &sockets, &security) {
+        let address = match bound.bind(&listener.name, resolve(starting, listener)?, &sockets, &security) {
             // Fall back to IPv4 on hosts without IPv6.
             Err(_) if listener.host.is_empty() => {
                 bound.bind(&listener.name, SocketAddr::from(([0, 0, 0, 0], listener.port)), &sockets, &security)?
@@ -119,17 +118,33 @@ pub(super) fn serve(
     if peers.nodes.is_some() {
         peers.client_service.send_replace(Some(Arc::new(Dispatcher::of_controller(node.clone()))));
     }
-    let (live, client_server) = (node.config.clone(), clients.clone());
-    let cancel = starting.cancel.clone();
-    starting.spawn(async move {
+    follow_limits(starting, clients.clone(), |live| limits(&live.current().network));
+    Servers { clients, nodes: peers.nodes }
+}
+
+/// Sets a server's connection limits now, and after each change of the config.
+fn follow_limits(
+    starting: &StartupContext,
+    server: Arc<Server>,
+    limits: impl Fn(&LiveConfig) -> LimitConfig + Send + 'static,
+) {
+    let live = starting.config.clone();
+    starting.spawn_until_cancelled(async move {
         let mut changes = live.changes();
         loop {
-            tokio::select! {
-                () = cancel.cancelled() => return,
-                changed = changes.changed() => if changed.is_err() { return },
+            server.set_limits(limits(&live));
+            if changes.changed().await.is_err() {
+                return;
             }
-            client_server.set_limits(limits(&live.current().network));
         }
     });
-    Servers { clients, nodes: peers.nodes }
+}
+
+/// Keeps the `initial` limits on the controller listeners, with the current addresses of their host names.
+pub(super) fn follow_hosts(starting: &StartupContext, server: Arc<Server>, initial: LimitConfig) {
+    let limits = move |live: &LiveConfig| LimitConfig {
+        per_ip_overrides: live.controller_per_ip_overrides(),
+        ..initial.clone()
+    };
+    follow_limits(starting, server, limits);
 }

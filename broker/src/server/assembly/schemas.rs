@@ -63,7 +63,8 @@ fn address(starting: &StartupContext) -> Option<String> {
 /// can serve it, so that clients try another broker.
 pub(super) async fn check_port(starting: &StartupContext) -> Result<(), StartError> {
     let Some(address) = address(starting) else { return Ok(()) };
-    bind(&Background::current(starting.tracker.clone(), starting.cancel.clone()), LISTENER, address).await.map(drop)
+    let thread = Background::current(starting.tracker.clone(), starting.cancel.clone());
+    bind(starting, &thread, LISTENER, address).await.map(drop)
 }
 
 /// Opens the registry's port, and returns its address.
@@ -71,7 +72,7 @@ pub(super) async fn serve(starting: &mut StartupContext, node: &Arc<Node>) -> Re
     let Some((address, config)) = address(starting).zip(starting.config.http()) else { return Ok(None) };
     let thread = Background::current(starting.tracker.clone(), starting.cancel.clone()).on_thread("schemas");
     thread.spawn(starting.metrics.threads.sampler("schemas"));
-    let port = bind(&thread, LISTENER, address).await?;
+    let port = bind(starting, &thread, LISTENER, address).await?;
     let address = port.address();
     if !address.ip().is_loopback() && config.mechanisms.is_some() && !config.has_tls {
         tracing::warn!(%address, "logins to the schema registry are not encrypted; set http.ssl.enable=true or use a TLS proxy");

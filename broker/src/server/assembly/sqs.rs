@@ -1,7 +1,6 @@
 //! Starts a broker's part of the SQS API, and opens its port.
 
-use std::io;
-use std::net::{SocketAddr, ToSocketAddrs};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -40,8 +39,8 @@ impl SqsPort {
 }
 
 fn bind(starting: &StartupContext, address: &str) -> Result<Listener, StartError> {
-    let resolved = address.to_socket_addrs().and_then(|mut all| all.next().ok_or(io::ErrorKind::NotFound.into()));
-    let bound = resolved.and_then(|resolved| starting.transport.bind(resolved, &SocketConfig::default()));
+    let resolved = starting.own_hosts.of_address(address);
+    let bound = resolved.and_then(|resolved| starting.transport.bind(resolved[0], &SocketConfig::default()));
     bound.map_err(|source| StartError::Http { address: format!("{address} ({LISTENER})"), source })
 }
 

@@ -63,6 +63,7 @@ use tokio_util::task::TaskTracker;
 use super::cluster::{join, registration as registration_of, serve_peers, start_controller};
 use super::coordinators::{self, Coordinators};
 use super::error::StartError;
+use super::hosts::{self, OwnHosts};
 use super::http::start_http;
 use super::listeners::{Addresses, bind, serve};
 use super::network::client_quotas;
@@ -110,6 +111,7 @@ pub(super) struct StartupContext {
     pub(super) offload: Offload,
     pub(super) transport: Transport,
     pub(super) dialer: NodeDialer,
+    pub(super) own_hosts: OwnHosts,
     pub(super) metrics: Arc<Metrics>,
     pub(super) health: Arc<Health>,
     pub(super) entropy: Entropy,
@@ -160,6 +162,7 @@ impl StartupContext {
             dialer: keys.dialer,
             users: keys.users,
             reloads,
+            own_hosts: OwnHosts::default(),
             access: initial_config.security.access.clone().map(authorizer),
             sasl: Arc::new(sasl),
             audit,
@@ -221,7 +224,8 @@ pub(super) async fn start_until(
         return Ok(None);
     };
     let starting = StartupContext { stop, ..context? };
-    let running = start_all(options, starting).await?;
+    let Some(own_hosts) = starting.stop.run_until_cancelled(hosts::start(&starting)).await else { return Ok(None) };
+    let running = start_all(options, StartupContext { own_hosts, ..starting }).await?;
     guard.disarm();
     Ok(running)
 }

@@ -33,6 +33,12 @@ pub const DEFAULT_COORDINATORS: [&str; 4] = [
 /// Makes goatQ's own connections renew their SASL sessions every 2.5 seconds. A `Peer` does not renew its session.
 pub const SHORT_SESSIONS: &str = "connections.max.reauth.ms=5000";
 
+/// Makes a command see the folder `etc` as `/etc`, and so its `hosts` file. Needs user namespaces.
+pub fn with_etc(etc: &Path, command: Command) -> Command {
+    let script = r#"mount --bind "$0" /etc && exec "$@""#;
+    goatq_launcher::wrap(["unshare", "--map-root-user", "--mount", "sh", "-c", script, &etc.to_string_lossy()], command)
+}
+
 /// A node process that can be stopped and restarted with the same data and port.
 pub struct Node {
     folder: tempfile::TempDir,
@@ -42,6 +48,8 @@ pub struct Node {
     settings: Vec<String>,
     /// An additional listener, as `NAME://host:port`.
     extra_listener: Option<String>,
+    /// What the node sees as `/etc`.
+    etc: Option<PathBuf>,
     process: Option<Process>,
 }
 
@@ -71,7 +79,28 @@ impl Node {
         Self::start_with(folder, data.to_owned(), None, settings)
     }
 
+    /// Like [`Node::start_with_listener`], and each run sees the folder `etc` as `/etc`. Needs user namespaces.
+    pub fn start_with_etc(etc: &Path, listener: Option<&str>, settings: &[&str]) -> anyhow::Result<Self> {
+        let folder = tempfile::Builder::new().prefix("goatq-test-").tempdir()?;
+        let data = folder.path().join("data");
+        let mut node = Self::stopped(folder, data, listener, settings)?;
+        node.etc = Some(etc.to_owned());
+        node.restart()?;
+        Ok(node)
+    }
+
     fn start_with(
+        folder: tempfile::TempDir,
+        data: PathBuf,
+        extra_listener: Option<&str>,
+        settings: &[&str],
+    ) -> anyhow::Result<Self> {
+        let mut node = Self::stopped(folder, data, extra_listener, settings)?;
+        node.restart()?;
+        Ok(node)
+    }
+
+    fn stopped(
         folder: tempfile::TempDir,
         data: PathBuf,
         extra_listener: Option<&str>,
@@ -79,10 +108,16 @@ impl Node {
     ) -> anyhow::Result<Self> {
         let settings = QUICK_COORDINATORS.iter().chain(settings).map(|s| s.to_string()).collect();
         let (ports, extra_listener) = (free_ports(2)?, extra_listener.map(str::to_owned));
-        let mut node =
-            Self { folder, data, port: ports[0], http_port: ports[1], settings, extra_listener, process: None };
-        node.restart()?;
-        Ok(node)
+        Ok(Self {
+            folder,
+            data,
+            port: ports[0],
+            http_port: ports[1],
+            settings,
+            extra_listener,
+            etc: None,
+            process: None,
+        })
     }
 
     /// Builds a `goatq` command that is given this node's configuration.
@@ -120,6 +155,9 @@ impl Node {
     }
 
     fn spawn(&mut self, mut command: Command) -> anyhow::Result<()> {
+        if let Some(etc) = &self.etc {
+            command = with_etc(etc, command);
+        }
         command.current_dir(self.folder.path());
         let (process, port) = (Process::spawn(command, &self.log_path())?, self.port);
         self.process.insert(process).wait_until_ready(PROCESS_TIMEOUT, |process| process.listens_on(port))
@@ -215,8 +253,9 @@ impl Node {
         Ok(kib * 1024)
     }
 
-    /// Everything the node has written to its standard output and error.
+    /// Everything the node has written to its standard output and error. Waits for the lines that it has queued.
     pub fn log(&self) -> String {
+        self.process.iter().for_each(Process::wait_for_log);
         std::fs::read_to_string(self.log_path()).unwrap_or_default()
     }
 

@@ -102,6 +102,7 @@ pub(crate) async fn check_effects(
 ) -> Result<bool, WireError> {
     cordons::check(cx, target, changes)?;
     queue_topic::check(cx, target, changes, replaces)?;
+    super::host_names::check(cx, target, changes).await?;
     schemas_topic::check(cx, target, changes, replaces).await?;
     super::tiering_off::check(cx, target, changes, replaces).await?;
     tls_update::check(cx, target, changes, replaces).await

@@ -57,7 +57,7 @@ impl LiveConfig {
                 self.add(&mut usable, &Entry { value: Ok(value), ..entry }).ok();
             }
         }
-        // Without dynamic configs, this fails only if a file of the static settings has changed.
+        // This cannot fail: the static settings were valid at the start, and each addition was tried.
         let config = build(&self.settings, &usable, &self.machine).map_or_else(|_| self.current(), Into::into);
         self.publish(usable, config, unusable);
     }

@@ -15,6 +15,7 @@ mod fetch;
 mod fetch_min_bytes;
 mod fetch_sessions;
 mod groups;
+mod host_names;
 mod http_limits;
 mod kafka_metrics;
 mod mirror;
