@@ -162,6 +162,7 @@ impl RunningNode {
             }
         }
         self.health.enter(Phase::Stopping);
+        self.node.shares.stop_deliveries().await;
         tokio::select! {
             biased;
             () = self.leave_cluster() => {}

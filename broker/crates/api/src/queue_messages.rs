@@ -173,11 +173,12 @@ impl Target<'_> {
         };
         let delivered: Vec<_> = acquisition.confirm().iter().map(|it| describe(it.offset, it.deliveries)).collect();
         if delivered.is_empty() {
-            return Err((ErrorCode::RequestTimedOut, "The queue could not store its locks in time.".into()));
+            return Err((ErrorCode::RequestTimedOut, "The queue has taken its records back; retry.".into()));
         }
         if lock.is_zero() {
             let releases: Vec<_> = delivered.iter().map(|it| (it.offset, holder, Change::Relock(lock))).collect();
-            queue.change(&releases).await.map_err(to_wire_error)?;
+            // The deliveries count by now, so the worker gets them. After a failure, the locks end at their deadline.
+            let _ = queue.change(&releases).await;
         }
         let batches = Bytes::from(batches.concat());
         partition.counts().fetch_requests.add(1);

@@ -6,13 +6,14 @@
 //!
 //! The lock on the message ids is taken before the leader lock.
 
+mod handover;
 mod limits;
 mod message_ids;
 mod reclaim;
 mod retention;
 
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use goatq_config::queue::TopicQueue;
 use goatq_config::queue::headers::QueueHeaders;
@@ -30,6 +31,7 @@ use crate::append::BatchSource;
 use crate::validate::queue::{check_headers, without};
 use crate::validate::{Refusal, RefusalKind};
 use crate::{AppendError, Appended, Partition, PartitionReadError};
+pub use handover::HandoverListener;
 pub use limits::QueueFull;
 pub use message_ids::OpenTransaction;
 use message_ids::{MessageId, MessageIds};
@@ -51,6 +53,8 @@ pub(crate) struct QueueState {
     needed: Mutex<Needed>,
     reclaimed: Mutex<reclaim::Reclaimed>,
     limits: Mutex<limits::Limits>,
+    /// One for each loaded queue.
+    listeners: Mutex<Vec<Weak<dyn HandoverListener>>>,
 }
 
 #[derive(Default)]

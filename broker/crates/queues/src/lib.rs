@@ -42,6 +42,7 @@ mod tests;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use bytestring::ByteString;
@@ -113,6 +114,8 @@ pub struct Shares {
     sessions: Mutex<Sessions>,
     /// Since when the topics of the queues that this broker coordinates are missing.
     missing_topics: Mutex<BTreeMap<String, Duration>>,
+    /// Whether the node has begun to stop. Its queues then grant no locks.
+    is_stopping: AtomicBool,
 }
 
 impl Shares {
@@ -140,6 +143,7 @@ impl Shares {
             setup: parts.setup,
             partitions: Mutex::default(),
             missing_topics: Mutex::default(),
+            is_stopping: AtomicBool::new(false),
         }
     }
 

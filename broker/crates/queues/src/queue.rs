@@ -4,6 +4,7 @@
 //! [`intake`] feeds the scheduler, and [`writes`] persists its ledger and its dead letters.
 
 mod backlog;
+mod handover;
 mod index_file;
 mod intake;
 mod receipts;
@@ -58,6 +59,8 @@ pub struct Queue {
     flushing: Mutex<Vec<oneshot::Sender<Result<(), ShareStateError>>>>,
     /// Whether the last write failed. Members get no records then, because they could not acknowledge them.
     is_failing: AtomicBool,
+    /// Whether a drain has refused a worker, whose fetch may still wait.
+    has_withheld: AtomicBool,
     /// Whether the group's offsets may have been reset since the last write.
     may_be_reset: AtomicBool,
     /// The records that were deleted while unfinished, and when that last happened.
@@ -73,6 +76,8 @@ pub struct Queue {
     reads: Semaphore,
     wake_intake: Notify,
     wake_ledger: Notify,
+    /// Starts the next write without waiting for a backoff, or for the write in flight.
+    write_at_once: Notify,
     wake_dead_letters: Notify,
     stopped: CancellationToken,
 }
@@ -110,6 +115,7 @@ impl Queue {
             scheduler: Mutex::new(scheduler),
             flushing: Mutex::default(),
             is_failing: AtomicBool::new(false),
+            has_withheld: AtomicBool::new(false),
             may_be_reset: AtomicBool::new(false),
             loss: Mutex::default(),
             purged_at: Mutex::default(),
@@ -119,9 +125,11 @@ impl Queue {
             reads: Semaphore::new(MAX_READS),
             wake_intake: Notify::new(),
             wake_ledger: Notify::new(),
+            write_at_once: Notify::new(),
             wake_dead_letters: Notify::new(),
             stopped: shares.cancel.child_token(),
         });
+        partition.add_handover_listener(Arc::<Self>::downgrade(&queue));
         let running = Running(queue.clone());
         shares.tasks.spawn(running.run());
         queue
@@ -186,8 +194,12 @@ impl Queue {
         if self.is_failing.load(Ordering::Acquire) || self.stopped.is_cancelled() || self.awaits_clock_comparison() {
             return None;
         }
-        let grants =
-            self.call(|scheduler, now| scheduler.acquire(holder, self.idle.load(Ordering::Relaxed), allowance, now));
+        let grants = self.call(|scheduler, now| {
+            if self.withholds_locks() {
+                return Vec::new();
+            }
+            scheduler.acquire(holder, self.idle.load(Ordering::Relaxed), allowance, now)
+        });
         (!grants.is_empty()).then(|| Acquisition { queue: self, holder, grants })
     }
 
@@ -334,8 +346,7 @@ impl Acquisition<'_> {
     /// Returns the records to send: those whose locks have not ended in the meantime.
     pub fn confirm(mut self) -> Vec<Grant> {
         let mut grants = std::mem::take(&mut self.grants);
-        let scheduler = self.queue.scheduler.lock();
-        grants.retain(|grant| scheduler.holds(self.holder, grant));
+        self.queue.scheduler.lock().confirm(self.holder, &mut grants);
         grants
     }
 }

@@ -27,6 +27,7 @@ pub(crate) mod memory;
 pub mod receipts;
 #[cfg(test)]
 mod tests;
+mod unsent;
 mod window;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -143,6 +144,8 @@ pub(crate) struct Scheduler {
     exits: BTreeMap<i64, JobExit>,
     /// At most `share.partition.max.record.locks`.
     locks: BTreeMap<i64, Lock>,
+    /// The locks whose records are not yet in a response. However such a lock ends, its delivery does not count.
+    unsent: BTreeSet<i64>,
     /// The locks whose holders get their records again.
     returns: BTreeSet<(Holder, i64)>,
     /// The last holder of each record whose lock has expired, until the record is delivered again.
@@ -180,6 +183,7 @@ impl Scheduler {
             archiving: BTreeSet::new(),
             exits: BTreeMap::new(),
             locks: BTreeMap::new(),
+            unsent: BTreeSet::new(),
             returns: BTreeSet::new(),
             lapsed: BTreeMap::new(),
             first_received: BTreeMap::new(),

@@ -163,7 +163,8 @@ impl Call {
         }
     }
 
-    /// Returns the response of the first leader that has records. Fails only if no leader responds.
+    /// Returns the response of the first leader that has records. Fails only if no leader responds. A broker that
+    /// stops does not wait for one, and finds no records.
     async fn take_reserved(&self, queue: &Queue, terms: &ReceiveTerms) -> Result<QueueMessagesResponse> {
         retrying(|| async {
             let mut result = Err(no_leader(queue));
@@ -179,7 +180,12 @@ impl Call {
                     _ => {}
                 }
             }
-            result
+            match result {
+                Err(error) if error.kind == UNAVAILABLE && self.sqs.node.fetch.stopping.is_cancelled() => {
+                    Ok(QueueMessagesResponse::default())
+                }
+                result => result,
+            }
         })
         .await
     }
@@ -190,21 +196,18 @@ impl Call {
         if leader == self.sqs.node.id {
             return ask(&self.user, leader, &request).await;
         }
-        let (user, (sender, received)) = (self.user.clone(), oneshot::channel());
+        let call = self.clone();
+        let (sender, received) = oneshot::channel();
         self.sqs.spawn(async move {
-            let Err(Ok(unsent)) = sender.send(ask(&user, leader, &request).await) else { return };
+            let Err(Ok(unsent)) = sender.send(ask(&call.user, leader, &request).await) else { return };
             // A client that has named its attempt comes back for these records.
-            if !unsent.delivered.is_empty() && !request.terms.is_repeatable {
-                let holder = request.terms.holder;
-                let changes = unsent.delivered.iter().map(|it| LockChange {
-                    offset: it.offset,
-                    holder,
-                    lock_ms: LockAction::Revoke.lock_ms(),
-                });
-                let (partitions, changes) = (vec![unsent.partition], changes.collect());
-                // After a failure, the locks end at their deadline.
-                let _ = ask(&user, leader, &QueueMessagesRequest { operation: CHANGE, partitions, changes, ..request })
-                    .await;
+            if !request.terms.is_repeatable
+                && let Some(queue) = call.sqs.queue(&request.group)
+            {
+                let receipt = |offset| Receipt { partition: unsent.partition, offset, holder: request.terms.holder };
+                let changes = unsent.delivered.iter().map(|it| (receipt(it.offset), LockAction::Revoke)).collect();
+                // This follows a change of leader. After a failure, the locks end at their deadline.
+                Box::pin(call.change(&queue, changes)).await;
             }
         });
         received.await.unwrap_or_else(|_| Err(UNAVAILABLE.because("The broker is stopping.")))

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use goatq_controller::decide::successors::{HandoverCause, IncompleteDrain};
 use goatq_controller::planted::Planted;
 use goatq_runtime::purgatory::Signal;
@@ -61,7 +61,9 @@ pub async fn begin_handover_to(planned: Vec<PlannedHandover>, limit: Duration) -
         return Vec::new();
     }
     let drain = async move {
-        let _ = timeout(limit, join_all(handovers.iter_mut().map(Handover::drain))).await;
+        let partitions: Vec<_> = handovers.iter().map(|handover| handover.partition.clone()).collect();
+        let queues = join_all(partitions.iter().map(|partition| partition.drain_queues()));
+        let _ = timeout(limit, join(queues, join_all(handovers.iter_mut().map(Handover::drain)))).await;
         let mut reports = Vec::new();
         handovers.retain(|handover| {
             let Some(report) = handover.report() else { return true };

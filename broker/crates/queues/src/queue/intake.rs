@@ -60,6 +60,7 @@ impl Queue {
                 (scheduler.rules().clone(), scheduler.is_drained())
             });
             self.intake_stepped.notify_waiters();
+            self.resume_after_handover();
             let gate = match rules.share.read_committed {
                 true => self.partition.last_stable_gate(),
                 false => self.partition.high_watermark_gate(),

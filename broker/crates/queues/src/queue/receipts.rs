@@ -33,7 +33,7 @@ impl Queue {
     /// Locks the next records.
     ///
     /// # Errors
-    /// The queue has stopped, or cannot persist its locks.
+    /// The queue has stopped, is being handed over, or cannot persist its locks.
     pub fn receive(
         &self,
         request: Receive,
@@ -45,7 +45,12 @@ impl Queue {
         if self.awaits_clock_comparison() {
             return Ok(None);
         }
-        let grants = self.update(|scheduler, now| scheduler.receive(request, allowance, now));
+        let grants = self.update(|scheduler, now| {
+            if self.withholds_locks() {
+                return Err(ShareStateError::NotAvailable);
+            }
+            Ok(scheduler.receive(request, allowance, now))
+        })?;
         Ok((!grants.is_empty()).then(|| Acquisition { queue: self, holder: request.holder, grants }))
     }
 

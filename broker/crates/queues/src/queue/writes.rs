@@ -33,16 +33,35 @@ impl Queue {
     /// Writes the ledger's changes to the share coordinator, until that fences the queue.
     pub(super) async fn write_ledger(&self) {
         let mut backoff = ExponentialBackoff::new(RETRY_BACKOFF, WRITE_INTERVAL);
+        let mut waiters = Vec::new();
         loop {
-            if self.is_failing.load(Ordering::Acquire) {
-                sleep(backoff.next_delay()).await;
-            } else {
-                backoff.reset();
-                let _ = timeout(WRITE_INTERVAL, self.wake_ledger.notified()).await;
+            let pause = async {
+                if self.is_failing.load(Ordering::Acquire) {
+                    sleep(backoff.next_delay()).await;
+                } else {
+                    backoff.reset();
+                    let _ = timeout(WRITE_INTERVAL, self.wake_ledger.notified()).await;
+                }
+            };
+            tokio::select! {
+                biased;
+                () = self.write_at_once.notified() => {}
+                () = pause => {}
             }
-            let waiters = std::mem::take(&mut *self.flushing.lock());
+            waiters.append(&mut self.flushing.lock());
             let change = self.update(|scheduler, _| scheduler.next_write());
-            let result = self.shares.coordinator.write_queue(self.key.clone(), self.leader_epoch, change.clone()).await;
+            let writing = self.shares.coordinator.write_queue(self.key.clone(), self.leader_epoch, change.clone());
+            let result = tokio::select! {
+                biased;
+                result = writing => result,
+                // A write that is slow to commit must not keep a drain's write from reaching the coordinator before
+                // the next leader does. The later sequence fences this one.
+                () = self.write_at_once.notified() => {
+                    self.scheduler.lock().ledger.on_write_failed(&change);
+                    self.write_at_once.notify_one();
+                    continue;
+                }
+            };
             if let Err(error) = result {
                 tracing::debug!(partition = %self.key.text(), %error, "failed to persist queue state");
                 if error.is_fenced() {
@@ -53,7 +72,7 @@ impl Queue {
             if self.is_failing.swap(result.is_err(), Ordering::AcqRel) {
                 self.wake_fetches();
             }
-            for waiter in waiters {
+            for waiter in waiters.drain(..) {
                 // The waiter may have been cancelled.
                 let _ = waiter.send(result);
             }

@@ -1,6 +1,7 @@
 //! Deliveries: how workers acquire records, and how their locks end.
 //!
-//! A lock ends with an acknowledgement, at its deadline, or when its holder closes its session. Nothing else ends it.
+//! A lock ends with an acknowledgement, at its deadline, or when its holder closes its session. Nothing else ends it
+//! once its record has been [sent](super::unsent).
 
 use std::time::Duration;
 
@@ -21,7 +22,7 @@ const CLOCK_ALLOWANCE_MS: i64 = 5_000;
 const QUICK_WORK: Duration = Duration::from_millis(100);
 
 /// The retry time of a record without a backoff.
-const AT_ONCE: i64 = i64::MIN;
+pub(super) const AT_ONCE: i64 = i64::MIN;
 
 /// An acquisition lock.
 #[derive(Debug, Clone, Copy)]
@@ -144,6 +145,7 @@ impl Scheduler {
             self.window.take(&entry);
             self.lapsed.remove(&entry.offset);
             self.lock(entry.offset, holder, Delivery::new(deliveries), now);
+            self.unsent.insert(entry.offset);
             grants.push(Grant { offset: entry.offset, deliveries, size, is_return: false });
         }
         grants.sort_unstable_by_key(|grant| grant.offset);
@@ -175,27 +177,9 @@ impl Scheduler {
         self.returns.extend(held.map(|(offset, _)| (holder, *offset)));
     }
 
-    /// Whether the worker still has the lock of a grant.
-    pub(crate) fn holds(&self, holder: Holder, grant: &Grant) -> bool {
-        let lock = self.locks.get(&grant.offset);
-        lock.is_some_and(|lock| lock.holder == Some(holder) && lock.deliveries == grant.deliveries)
-    }
-
     pub(crate) fn note_exit(&mut self, offset: i64, holder: Holder, exit: JobExit) {
         if self.locks.get(&offset).is_some_and(|lock| lock.holder == Some(holder)) {
             self.exits.insert(offset, exit);
-        }
-    }
-
-    /// Takes back records that were never sent. Their deliveries do not count.
-    pub(crate) fn revoke(&mut self, holder: Holder, grants: &[Grant], now: Now) {
-        for grant in grants {
-            if self.holds(holder, grant) && grant.is_return {
-                self.returns.insert((holder, grant.offset));
-            } else if self.holds(holder, grant) {
-                self.unlock(grant.offset);
-                self.retry(grant.offset, grant.deliveries - 1, AT_ONCE, self.is_suspect(grant.offset), now);
-            }
         }
     }
 
@@ -264,7 +248,7 @@ impl Scheduler {
     /// without a delivery. They go out alone from now on, and then every delivery counts.
     pub(crate) fn on_close(&mut self, holder: Holder, now: Now) {
         self.deactivate(holder);
-        for (offset, lock) in self.take_locks(|lock| lock.holder == Some(holder)) {
+        for (offset, lock) in self.take_locks(|lock| lock.holder == Some(holder), now) {
             match self.is_suspect(offset) {
                 true => self.fail(offset, lock.deliveries, true, now),
                 false => self.retry(offset, lock.deliveries - 1, AT_ONCE, true, now),
@@ -317,7 +301,7 @@ impl Scheduler {
         self.locks.len() as i64 >= self.rules.share.max_records
     }
 
-    fn is_suspect(&self, offset: i64) -> bool {
+    pub(super) fn is_suspect(&self, offset: i64) -> bool {
         self.ledger.attempts().get(&offset).is_some_and(|attempt| attempt.is_suspect)
     }
 
@@ -347,11 +331,14 @@ impl Scheduler {
         let blocked_others = self.is_at_lock_limit() || self.rules.group.single_active_consumer;
         if let Some(lock) = self.locks.remove(&offset) {
             self.events.available |= blocked_others;
+            self.unsent.remove(&offset);
             lock.holder.iter().for_each(|holder| _ = self.returns.remove(&(*holder, offset)));
         }
     }
 
-    fn take_locks(&mut self, is_over: impl Fn(&Lock) -> bool) -> Vec<(i64, Lock)> {
+    /// Ends locks, and returns those that were deliveries.
+    fn take_locks(&mut self, is_over: impl Fn(&Lock) -> bool, now: Now) -> Vec<(i64, Lock)> {
+        self.recall(&is_over, now);
         let over: Vec<_> = self.locks.iter().filter(|(_, lock)| is_over(lock)).map(|(at, lock)| (*at, *lock)).collect();
         over.iter().for_each(|(offset, _)| self.unlock(*offset));
         over
@@ -359,7 +346,7 @@ impl Scheduler {
 
     /// Ends deliveries that were not acknowledged.
     fn abandon(&mut self, is_over: impl Fn(&Lock) -> bool, now: Now) {
-        for (offset, lock) in self.take_locks(is_over) {
+        for (offset, lock) in self.take_locks(is_over, now) {
             if let Some(holder) = lock.holder {
                 self.deactivate(holder);
                 self.lapsed.insert(offset, holder);
@@ -379,7 +366,7 @@ impl Scheduler {
         self.retry(offset, deliveries, retry_ms, is_suspect, now);
     }
 
-    fn retry(&mut self, offset: i64, deliveries: i16, retry_ms: i64, is_suspect: bool, now: Now) {
+    pub(super) fn retry(&mut self, offset: i64, deliveries: i16, retry_ms: i64, is_suspect: bool, now: Now) {
         self.exits.remove(&offset);
         self.ledger.set(offset, Attempt { deliveries, is_suspect, phase: Phase::Retry(retry_ms) });
         self.events.must_write = true;

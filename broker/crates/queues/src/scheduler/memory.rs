@@ -22,7 +22,8 @@ pub(super) fn set_bytes<T>(set: &BTreeSet<T>) -> usize {
 
 impl Scheduler {
     pub(crate) fn bytes(&self) -> usize {
-        let locks = map_bytes(&self.locks) + set_bytes(&self.returns) + map_bytes(&self.lapsed);
+        let locks =
+            map_bytes(&self.locks) + set_bytes(&self.unsent) + set_bytes(&self.returns) + map_bytes(&self.lapsed);
         let others = set_bytes(&self.archiving) + map_bytes(&self.first_received) + self.fair_scan.bytes();
         self.window.bytes() + self.index.bytes() + self.ledger.bytes() + locks + others
     }

@@ -55,6 +55,7 @@ impl Scheduler {
             self.window.take(&entry);
             self.lapsed.remove(&entry.offset);
             self.lock_for(entry.offset, request.holder, Delivery::new(deliveries), request.lock, now);
+            self.unsent.insert(entry.offset);
             if self.first_received.len() < MAX_ATTEMPTS {
                 self.first_received.entry(entry.offset).or_insert(now.wall_ms);
             }
@@ -137,9 +138,8 @@ impl Scheduler {
         match change {
             _ if !is_own && self.rules.group.key_order => return Err(ChangeError::HeldByOther),
             Change::Delete => self.delete(offset, now),
-            Change::Revoke => {
-                self.revoke(holder, &[Grant { offset, deliveries: lock.deliveries, size: 0, is_return: false }], now);
-            }
+            Change::Revoke if is_own => self.give_back(offset, now),
+            Change::Revoke => {}
             Change::Relock(Duration::ZERO) if is_own => {
                 self.unlock(offset);
                 self.fail(offset, lock.deliveries, false, now);
@@ -187,6 +187,7 @@ impl Scheduler {
     /// Like [`Self::purge`], but also finishes the records that workers hold, and those that await their dead letters.
     pub(crate) fn purge_all(&mut self, end: i64) -> i64 {
         self.locks.clear();
+        self.unsent.clear();
         self.returns.clear();
         self.archiving.clear();
         self.exits.clear();

@@ -4,6 +4,7 @@ mod fixture;
 mod locks;
 mod memory;
 mod receipts;
+mod unsent;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

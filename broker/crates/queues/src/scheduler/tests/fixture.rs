@@ -19,7 +19,7 @@ use rand::rngs::StdRng;
 use crate::partition::{AcknowledgeType, InvalidAcknowledgement};
 use crate::scheduler::entry::Entry;
 use crate::scheduler::ledger::Ledger;
-use crate::scheduler::{Allowance, Holder, QueueRules, Scheduler};
+use crate::scheduler::{Allowance, Grant, Holder, QueueRules, Scheduler};
 
 pub(super) const LOCK_MS: i64 = 30_000;
 
@@ -155,11 +155,21 @@ impl Fixture {
     /// Acquires records without running the intake first.
     pub(super) fn acquire(&mut self, member: &str, records: i64) -> Vec<i64> {
         let mut allowance = Allowance { records, max_bytes: 1 << 20, used_bytes: 0 };
-        self.scheduler
-            .acquire(Holder::of(member), 1, &mut allowance, self.now)
-            .iter()
-            .map(|grant| grant.offset)
-            .collect()
+        let grants = self.scheduler.acquire(Holder::of(member), 1, &mut allowance, self.now);
+        self.send(member, grants)
+    }
+
+    /// Locks records that are not in a response yet.
+    pub(super) fn grant(&mut self, member: &str, records: i64) -> Vec<Grant> {
+        while self.step() {}
+        let mut allowance = Allowance { records, max_bytes: 1 << 20, used_bytes: 0 };
+        self.scheduler.acquire(Holder::of(member), 1, &mut allowance, self.now)
+    }
+
+    /// Returns the offsets that the response has.
+    pub(super) fn send(&mut self, member: &str, mut grants: Vec<Grant>) -> Vec<i64> {
+        self.scheduler.confirm(Holder::of(member), &mut grants);
+        grants.iter().map(|grant| grant.offset).collect()
     }
 
     pub(super) fn fetch(&mut self, member: &str, records: i64) -> Vec<i64> {

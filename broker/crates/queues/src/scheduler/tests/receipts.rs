@@ -9,13 +9,18 @@ use super::fixture::Fixture;
 use crate::scheduler::receipts::Change::{Delete, Relock, Revoke};
 use crate::scheduler::receipts::ChangeError::{HeldByOther, NotLocked};
 use crate::scheduler::receipts::{Change, ChangeError, Receive};
-use crate::scheduler::{Allowance, Holder};
+use crate::scheduler::{Allowance, Grant, Holder};
 
 const RELEASE: Change = Relock(Duration::ZERO);
 
 impl Fixture {
     /// Locks records for ten seconds.
-    fn receive(&mut self, holder: &str, records: i64) -> Vec<i64> {
+    pub(super) fn receive(&mut self, holder: &str, records: i64) -> Vec<i64> {
+        let grants = self.begin_receive(holder, records);
+        self.send(holder, grants)
+    }
+
+    pub(super) fn begin_receive(&mut self, holder: &str, records: i64) -> Vec<Grant> {
         while self.step() {}
         let request = Receive {
             holder: Holder::of(holder),
@@ -24,7 +29,7 @@ impl Fixture {
             keeps_order: true,
         };
         let mut allowance = Allowance { records, max_bytes: 1 << 20, used_bytes: 0 };
-        self.scheduler.receive(request, &mut allowance, self.now).iter().map(|grant| grant.offset).collect()
+        self.scheduler.receive(request, &mut allowance, self.now)
     }
 
     fn change(&mut self, holder: &str, offset: i64, change: Change) -> Result<(), ChangeError> {

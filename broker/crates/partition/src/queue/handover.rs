@@ -1,0 +1,36 @@
+//! Lets a partition's queues take part in a [handover](crate::leading::handover).
+
+use std::sync::Weak;
+
+use futures_util::future::{BoxFuture, join_all};
+
+use crate::Partition;
+
+/// A queue that is loaded on the partition's leader.
+pub trait HandoverListener: Send + Sync {
+    /// Stores what the next leader must know. It completes in a limited time.
+    fn drain(&self) -> BoxFuture<'_, ()>;
+}
+
+#[doc(hidden)]
+impl Partition {
+    pub fn add_handover_listener(&self, listener: Weak<dyn HandoverListener>) {
+        let mut listeners = self.queue.listeners.lock();
+        listeners.retain(|known| known.strong_count() > 0);
+        listeners.push(listener);
+    }
+
+    /// Returns whether the leadership is about to move. That begins before the listeners are called.
+    pub fn is_handing_over(&self) -> bool {
+        self.permits.lock().handover.is_some_and(|epoch| self.leads_in(epoch))
+    }
+
+    pub(crate) async fn drain_queues(&self) {
+        let listeners: Vec<_> = self.queue.listeners.lock().iter().filter_map(Weak::upgrade).collect();
+        let mut drains = Vec::new();
+        for listener in &listeners {
+            drains.push(listener.drain());
+        }
+        join_all(drains).await;
+    }
+}
