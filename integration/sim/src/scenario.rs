@@ -4,7 +4,7 @@
 use clap::ValueEnum;
 
 use crate::incidents::scenarios;
-use crate::simulation::{Options, Report, run_cut_link};
+use crate::simulation::{Options, Report, run_cut_link, run_queue_handovers};
 
 /// A cluster and its faults.
 #[derive(Debug, Clone, Copy, ValueEnum)]
@@ -19,6 +19,9 @@ pub enum Scenario {
     LastElection,
     /// A new broker has room for only some of its share of the replicas.
     SmallNewDisk,
+    /// A queue's leader goes into maintenance or stops while workers receive jobs, at short timeouts. An odd seed has
+    /// only one node.
+    QueueHandovers,
 }
 
 impl Scenario {
@@ -32,6 +35,7 @@ impl Scenario {
             Self::MovedBroker => scenarios::moved_broker(seed, options),
             Self::LastElection => scenarios::last_election(seed, options),
             Self::SmallNewDisk => scenarios::small_new_disk(seed, options),
+            Self::QueueHandovers => run_queue_handovers(seed, options),
         }
     }
 }

@@ -1,6 +1,7 @@
 //! A work queue: its settings, its jobs and the clients' history.
 
 pub(super) mod operator;
+pub(crate) mod planned;
 mod producers;
 pub(crate) mod sqs;
 mod worker;

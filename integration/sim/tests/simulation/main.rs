@@ -50,6 +50,13 @@ fn a_follower_behind_a_cut_link_leaves_the_isr_within_seconds() {
 }
 
 #[test]
+fn planned_changes_give_back_the_jobs_that_no_worker_received() {
+    let output = scenario("queue-handovers");
+    assert_ran(&output, "1 replicas");
+    assert_ran(&output, "3 replicas");
+}
+
+#[test]
 fn each_script_reaches_its_case_and_passes() {
     simulator(&["run", "--scripted", "--seeds", &SCRIPT_COUNT.to_string()]);
 }

@@ -43,7 +43,10 @@ impl Queue {
 impl HandoverListener for Queue {
     fn drain(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            self.call(|scheduler, now| scheduler.recall_all(now));
+            let jobs = self.call(|scheduler, now| scheduler.recall_all(now));
+            if jobs > 0 {
+                tracing::info!(group = ?self.key.group, partition = ?self.partition, jobs, "a queue gives back the jobs that it was about to send, because its leader changes or stops");
+            }
             self.write_at_once.notify_one();
             // The writer backs off after each failure.
             let written = async { while self.flush().await.is_err() && !self.stopped.is_cancelled() {} };

@@ -25,9 +25,12 @@ impl Scheduler {
         }
     }
 
-    /// Takes back all records that are not in a response.
-    pub(crate) fn recall_all(&mut self, now: Now) {
+    /// Takes back all records that are not in a response. Returns their number.
+    pub(crate) fn recall_all(&mut self, now: Now) -> usize {
+        let unsent = self.unsent.len();
         self.recall(|_| true, now);
+        debug_assert!(self.unsent.is_empty(), "every unsent record has a lock");
+        unsent
     }
 
     pub(super) fn recall(&mut self, is_over: impl Fn(&Lock) -> bool, now: Now) {

@@ -5,6 +5,7 @@ use goatq_protocol::message::incremental_alter_configs::{AlterConfigsResource, A
 use rand::seq::IndexedRandom;
 
 use super::Ledger;
+use goatq_traffic::client::Client;
 use goatq_traffic::{creator, random_sleep};
 
 /// The broker that stays in maintenance.
@@ -20,7 +21,12 @@ pub(crate) async fn run(ledger: &Ledger) {
         ledger.note(format_args!("maintenance of {ids:?}: {code:?}"));
         random_sleep(&mut client.rng, 2_000).await;
     }
-    creator::retry_until(&mut client, &request(&LAST.to_string()), 1, |_, response| {
+    set(&mut client, &LAST.to_string()).await;
+}
+
+/// Retries until these brokers, and no others, are in maintenance.
+pub(crate) async fn set(client: &mut Client, ids: &str) {
+    creator::retry_until(client, &request(ids), 1, |_, response| {
         response.is_some_and(|response| response.responses.iter().all(|resource| resource.error_code == 0))
     })
     .await;

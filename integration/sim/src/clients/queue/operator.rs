@@ -1,5 +1,6 @@
 //! The queue's operator: changes its settings, and restores it from a backup.
 
+use std::cell::Cell;
 use std::time::Duration;
 
 use goatq_protocol::message::delete_records::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
@@ -28,13 +29,7 @@ impl QueueLoad {
 
     /// Waits until the topic has another id than the known one.
     pub(super) async fn learn_topic_id(&self, client: &mut Client) {
-        let topics = Some(vec![MetadataRequestTopic { name: Some(self.topic.into()), ..Default::default() }]);
-        let request = MetadataRequest { topics, allow_auto_topic_creation: false, ..Default::default() };
-        creator::retry_until(client, &request, 12, |_, response| {
-            let found = response.and_then(|all| all.topics.into_iter().find(|topic| topic.error_code == 0));
-            found.is_some_and(|topic| self.topic_id.replace(topic.topic_id) != topic.topic_id)
-        })
-        .await;
+        learn_topic_id(client, self.topic, &self.topic_id).await;
     }
 
     /// Changes settings in ways that leave the workers' rules true, while the faults last.
@@ -135,4 +130,15 @@ impl Drop for Busy<'_> {
     fn drop(&mut self) {
         self.0.busy.update(|busy| busy - 1);
     }
+}
+
+/// Waits until a topic has another id than `known`, and stores it there.
+pub(super) async fn learn_topic_id(client: &mut Client, topic: &str, known: &Cell<Uuid>) {
+    let topics = Some(vec![MetadataRequestTopic { name: Some(topic.into()), ..Default::default() }]);
+    let request = MetadataRequest { topics, allow_auto_topic_creation: false, ..Default::default() };
+    creator::retry_until(client, &request, 12, |_, response| {
+        let found = response.and_then(|all| all.topics.into_iter().find(|topic| topic.error_code == 0));
+        found.is_some_and(|topic| known.replace(topic.topic_id) != topic.topic_id)
+    })
+    .await;
 }

@@ -40,22 +40,24 @@ const EXPECTED_ERRORS: [&str; 6] = [
     "follows a mirror's source",
 ];
 
+/// Sends a request for the queue. Returns whether it succeeded, and the response.
+pub(super) async fn exchange(node: i32, action: &str, mut body: Json) -> Option<(bool, Json)> {
+    body["QueueUrl"] = GROUP.into();
+    let body = body.to_string();
+    let mut stream = TcpStream::connect((host(node), PORT)).await.ok()?;
+    let head = format!("X-Amz-Target: AmazonSQS.{action}\r\nContent-Length: {}\r\nConnection: close", body.len());
+    stream.write_all(format!("POST / HTTP/1.1\r\n{head}\r\n\r\n{body}").as_bytes()).await.ok()?;
+    let mut response = String::new();
+    stream.read_to_string(&mut response).await.ok()?;
+    let (head, body) = response.split_once("\r\n\r\n")?;
+    Some((head.starts_with("HTTP/1.1 200"), serde_json::from_str::<Json>(body).ok()?))
+}
+
 impl QueueLoad {
     /// Returns the response if the request succeeded. Otherwise it may still have had its effect.
-    async fn call(&self, client: &mut Client, action: &str, mut body: Json, limit: Duration) -> Option<Json> {
-        body["QueueUrl"] = GROUP.into();
-        let (node, body) = (client.random_node(), body.to_string());
-        let exchange = async {
-            let mut stream = TcpStream::connect((host(node), PORT)).await.ok()?;
-            let head =
-                format!("X-Amz-Target: AmazonSQS.{action}\r\nContent-Length: {}\r\nConnection: close", body.len());
-            stream.write_all(format!("POST / HTTP/1.1\r\n{head}\r\n\r\n{body}").as_bytes()).await.ok()?;
-            let mut response = String::new();
-            stream.read_to_string(&mut response).await.ok()?;
-            let (head, body) = response.split_once("\r\n\r\n")?;
-            Some((head.starts_with("HTTP/1.1 200"), serde_json::from_str::<Json>(body).ok()?))
-        };
-        let (is_success, response) = timeout(limit, exchange).await.ok()??;
+    async fn call(&self, client: &mut Client, action: &str, body: Json, limit: Duration) -> Option<Json> {
+        let node = client.random_node();
+        let (is_success, response) = timeout(limit, exchange(node, action, body.clone())).await.ok()??;
         let shared = &self.shared;
         shared
             .history
@@ -162,7 +164,7 @@ impl QueueLoad {
 }
 
 /// A receipt handle begins with the message's partition and offset.
-fn parse(message: &Json) -> Option<Delivery> {
+pub(super) fn parse(message: &Json) -> Option<Delivery> {
     let mut handle = &URL_SAFE_NO_PAD.decode(message["ReceiptHandle"].as_str()?).ok()?[..];
     let (body, is_binary) = (message["Body"].as_str()?, !message["MessageAttributes"]["goatq.encoding"].is_null());
     Some(Delivery {
