@@ -33,6 +33,7 @@ use goatq_runtime::threads::offload::Offload;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
+use crate::read::{LogReader, STORE_WAIT, is_unreadable};
 use batch::LetterBatch;
 
 /// How long a batch may take to commit.
@@ -139,10 +140,18 @@ impl DeadLetters {
 
     /// Writes one batch of `letters`, whose offsets ascend. Returns how many leading letters the group may archive: 0
     /// if it has no dead-letter topic, or, after a backoff, if the write failed. Cancel-safe.
-    pub async fn write(&self, group: &str, source: &Arc<Partition>, letters: &[DeadLetter]) -> usize {
+    ///
+    /// # Errors
+    /// The record of the first letter cannot be read.
+    pub async fn write(
+        &self,
+        group: &str,
+        source: &Arc<Partition>,
+        letters: &[DeadLetter],
+    ) -> Result<usize, PartitionReadError> {
         let image = self.parts.applied.image();
         let config = GroupQueue::of(&image, group).dead_letters;
-        let Some(config) = config.filter(|_| !letters.is_empty()) else { return 0 };
+        let Some(config) = config.filter(|_| !letters.is_empty()) else { return Ok(0) };
         let key = (group.to_owned(), source.topic_id(), source.index());
         let allowed = self.authorize(&image, group, source.topic());
         drop(image);
@@ -155,8 +164,9 @@ impl DeadLetters {
             Ok(written) => {
                 self.failures.lock().remove(&key);
                 self.outcomes.count(group, source.topic(), Outcome::DeadLettered, written as u64);
-                return written;
+                return Ok(written);
             }
+            Err(DeadLetterError::Read(error)) if is_unreadable(&error) => return Err(error),
             Err(error) => error.to_string(),
         };
         let backoff = {
@@ -171,7 +181,7 @@ impl DeadLetters {
             BACKOFF.delay_after(failure.count - 1)
         };
         tokio::time::sleep(backoff).await;
-        0
+        Ok(0)
     }
 
     /// Returns why a share partition cannot write to `topic`: a wrong config, a missing right, or its last failure.
@@ -246,13 +256,22 @@ impl DeadLetters {
         if error.is_empty() { Ok(written) } else { Err(DeadLetterError::Remote(error.to_string())) }
     }
 
-    /// Fills the batch with copies of the records.
+    /// Fills the batch with copies of the records, up to one that cannot be read.
     async fn copy(&self, source: &Partition, mut batch: LetterBatch) -> Result<LetterBatch, DeadLetterError> {
-        let leader_epoch = source.leader_epoch();
+        let reader = LogReader {
+            partition: source,
+            leader_epoch: source.leader_epoch(),
+            isolation: Isolation::HighWatermark,
+            store_wait: STORE_WAIT,
+        };
         while let Some(offset) = batch.next_offset() {
-            let read = match source.read_batches(leader_epoch, offset, READ_BYTES, Isolation::HighWatermark).await {
+            let read = match reader.read(offset, READ_BYTES).await {
                 Err(PartitionReadError::OutOfRange { start, .. }) if offset < start => {
                     batch.add_missing(start)?;
+                    continue;
+                }
+                Err(_) if !batch.is_empty() => {
+                    batch.close();
                     continue;
                 }
                 read => read?,

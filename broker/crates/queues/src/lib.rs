@@ -29,6 +29,7 @@ pub mod loaded;
 mod memory;
 pub mod partition;
 pub mod queue;
+mod read;
 mod retention;
 mod reversal;
 pub mod scheduler;

@@ -1,12 +1,13 @@
 //! A queue loaded on its leader: connects the scheduler to members, the log, the index file and the share coordinator.
 //!
-//! Requests call the scheduler under its lock. One task runs three loops until the leadership or the state epoch ends:
-//! [`intake`] feeds the scheduler, and [`writes`] persists its ledger and its dead letters.
+//! Requests call the scheduler under its lock. One task runs four loops until the leadership or the state epoch ends:
+//! [`intake`] feeds the scheduler, [`writes`] persists its ledger and its dead letters, and [`probes`] retries reads.
 
 mod backlog;
 mod handover;
 mod index_file;
 mod intake;
+mod probes;
 mod receipts;
 mod records;
 mod writes;
@@ -35,10 +36,12 @@ use super::Shares;
 use super::loaded::AcknowledgeError;
 use super::memory::{PartitionMemory, QUEUE_BYTES};
 use super::partition::{AcknowledgeType, HeldLock};
+use super::read::is_unreadable;
 use super::scheduler::ledger::Ledger;
 use super::scheduler::{Allowance, Grant, Holder, QueueRules, Scheduler};
 use super::stats::QueueStats;
 pub use backlog::Preview;
+use records::GrantedRecords;
 
 /// How many workers read a queue's log at a time. Each holds a whole batch, however little of it the worker gets.
 const MAX_READS: usize = 32;
@@ -79,6 +82,7 @@ pub struct Queue {
     /// Starts the next write without waiting for a backoff, or for the write in flight.
     write_at_once: Notify,
     wake_dead_letters: Notify,
+    wake_probes: Notify,
     stopped: CancellationToken,
 }
 
@@ -127,6 +131,7 @@ impl Queue {
             wake_ledger: Notify::new(),
             write_at_once: Notify::new(),
             wake_dead_letters: Notify::new(),
+            wake_probes: Notify::new(),
             stopped: shares.cancel.child_token(),
         });
         partition.add_handover_listener(Arc::<Self>::downgrade(&queue));
@@ -299,6 +304,7 @@ impl Running {
             () = self.0.stopped.cancelled() => {}
             () = self.0.write_ledger() => {}
             () = self.0.write_dead_letters() => {}
+            () = self.0.probe_unreadable() => {}
             () = self.0.take_in() => {}
         }
     }
@@ -322,17 +328,29 @@ pub struct Acquisition<'a> {
 
 impl Acquisition<'_> {
     /// Reads the records and, if locks are durable, persists them. Returns the batches.
+    ///
+    /// It takes back a record that cannot be read, and those after it, which may have to follow it. It fails only if
+    /// the records or the leadership are gone.
     pub async fn load(&mut self) -> Result<Vec<Bytes>, PartitionReadError> {
         let queue = self.queue;
         let is_durable = queue.scheduler.lock().rules().has_durable_locks();
         let persisting = async { !is_durable || queue.flush().await.is_ok() };
+        let mut records = GrantedRecords::default();
         let reading = async {
             let _permit = queue.reads.acquire().await;
-            queue.read_granted(&self.grants).await
+            match queue.read_granted(&self.grants, &mut records).await {
+                Err(error) if is_unreadable(&error) => {
+                    queue.on_read_failed(self.grants[records.covered].offset, &error).await;
+                    Ok(())
+                }
+                read => read,
+            }
         };
         let (is_persisted, read) = futures_util::future::join(persisting, reading).await;
-        let (batches, found) = read?;
+        read?;
+        let GrantedRecords { batches, found, covered } = records;
         queue.call(|scheduler, now| {
+            scheduler.revoke(self.holder, &self.grants.split_off(covered), now);
             // Compaction has removed the records that were not found.
             let missing = self.grants.iter().filter(|grant| found.binary_search(&grant.offset).is_err());
             missing.for_each(|grant| scheduler.finish(grant.offset, now));

@@ -11,7 +11,7 @@
 //! Only the [`ledger`] is durable. Scanning its unfinished offsets rebuilds the [`window`] and the [`index`].
 //!
 //! 1. An unfinished offset below the scan's cursor is in exactly one of the window, the index and the archiving set.
-//!    So is one that the [`fair_scan`] has taken.
+//!    So is one that the [`fair_scan`] has taken. One that the scan has skipped as [`unreadable`] need not be.
 //! 2. The window knows the key of each such record that is ordered by key. The scan is in offset order, so the window
 //!    knows the first record of each of its keys.
 //! 3. Nothing is rolled back. After a failed write, the next write carries the same changes.
@@ -27,6 +27,7 @@ pub(crate) mod memory;
 pub mod receipts;
 #[cfg(test)]
 mod tests;
+pub(crate) mod unreadable;
 mod unsent;
 mod window;
 
@@ -132,6 +133,8 @@ pub(crate) struct Scheduler {
     rules: Arc<QueueRules>,
     /// The scan has covered the offsets below this one.
     cursor: i64,
+    /// The ends of the ranges below the cursor that the scan has skipped, by their starts. Each was once unreadable.
+    skipped: BTreeMap<i64, i64>,
     fair_scan: FairScan,
     /// At most twice the look-ahead, times [`STALLED_GROWTH`].
     window: Window,
@@ -176,6 +179,7 @@ impl Scheduler {
             index: Index::new(rules.lookahead),
             rules: Arc::new(rules),
             cursor: 0,
+            skipped: BTreeMap::new(),
             fair_scan: FairScan::default(),
             window: Window::default(),
             stale_entries: 0,
@@ -219,6 +223,7 @@ impl Scheduler {
             let rescans = rules.scanned() != self.rules.scanned();
             self.rules = Arc::new(rules);
             self.events.available = true;
+            self.events.archiving = true;
             if rescans {
                 self.rebuild();
             }
@@ -230,6 +235,8 @@ impl Scheduler {
         (self.cursor, self.window, self.index) = (0, Window::default(), Index::new(self.rules.lookahead));
         (self.stale_entries, self.must_rebuild, self.paused_until_ms) = (0, false, None);
         self.fair_scan = FairScan::default();
+        self.skipped.clear();
+        self.events.archiving = true;
     }
 
     /// Returns the offset from which to read the log, unless there is no room for more records.
@@ -239,18 +246,24 @@ impl Scheduler {
 
     /// Like [`Self::next_scan`], without the fair scan.
     pub(crate) fn next_scan_in_order(&self) -> Option<i64> {
-        self.has_room(self.rules.lookahead).then(|| self.scan_from(self.cursor)).flatten()
+        self.has_room(self.rules.lookahead)
+            .then(|| self.scan_from(self.next_skipped().unwrap_or(self.cursor)))
+            .flatten()
     }
 
     fn scan_from(&self, offset: i64) -> Option<i64> {
         if self.index.needs_spill() || self.scan_lacks_memory() {
             return None;
         }
-        self.ledger.next_unfinished(offset).or((!self.ledger.is_full()).then_some(self.ledger.end()))
+        let next = self.ledger.next_unfinished(offset).or((!self.ledger.is_full()).then_some(self.ledger.end()));
+        next.filter(|next| !self.window.unreadable.contains(*next))
     }
 
     /// Takes in the records of a range that starts at [`Self::next_scan`]. Its other offsets have no deliverable record.
     pub(crate) fn on_scanned(&mut self, range: Range<i64>, entries: &[Entry], now: Now) {
+        if let Some(skipped) = self.skipped_at(range.start) {
+            return self.on_skipped_scanned(skipped, range, entries, now);
+        }
         if self.is_fair_scan(range.start) {
             return self.on_fair_scan(range, entries, now);
         }
@@ -350,7 +363,7 @@ impl Scheduler {
         wall.chain(deferred).chain(monotonic.map(|until| until.saturating_sub(now.monotonic))).min()
     }
 
-    /// Returns up to `max` dead letters to write, in offset order.
+    /// Returns up to `max` dead letters to write, in offset order. One that copies an unreadable record waits.
     pub(crate) fn dead_letters(&self, max: usize) -> Vec<DeadLetter> {
         let letter = |&offset: &i64| match *self.ledger.attempts().get(&offset)? {
             Attempt { deliveries, phase: Phase::Archiving(cause), .. } => {
@@ -358,7 +371,9 @@ impl Scheduler {
             }
             _ => None,
         };
-        self.archiving.iter().take(max).filter_map(letter).collect()
+        let copies = self.rules.group.dead_letters.as_ref().is_some_and(|config| config.copy_record);
+        let writable = self.archiving.iter().filter(|offset| !(copies && self.window.unreadable.contains(**offset)));
+        writable.take(max).filter_map(letter).collect()
     }
 
     /// Finishes the records whose dead letters are durable.
@@ -411,6 +426,7 @@ impl Scheduler {
             oldest_ms: due.map(|entry| entry.timestamp_ms.max(entry.due_ms)).filter(|at_ms| *at_ms >= 0).min(),
             is_full: self.is_full,
             lost: 0,
+            has_unreadable: self.window.unreadable.is_confirmed(),
             // Records behind locked ones move on by themselves.
             is_blocked: self.locks.is_empty()
                 && self.window.ready_count() == 0
@@ -452,7 +468,11 @@ impl Scheduler {
 
     /// Returns whether a record that is unfinished, and awaits no dead letter, is in the index.
     fn is_indexed(&self, offset: i64) -> bool {
-        (offset < self.cursor || self.fair_scan.has_taken(offset)) && !self.window.entries().contains_key(&offset)
+        self.is_scanned(offset) && !self.window.entries().contains_key(&offset)
+    }
+
+    fn is_scanned(&self, offset: i64) -> bool {
+        (offset < self.cursor && self.skipped_at(offset).is_none()) || self.fair_scan.has_taken(offset)
     }
 
     /// Puts a record where it waits for delivery, or for the end of its lock.
@@ -469,6 +489,9 @@ impl Scheduler {
             if retry_ms > now.wall_ms && self.rules.group.single_active_consumer && !self.rules.group.key_order {
                 self.paused_until_ms = self.paused_until_ms.max(Some(retry_ms));
             }
+        }
+        if may_leave_window && let Some(until_ms) = self.set_aside_until_ms(&entry, now) {
+            entry.due_ms = entry.due_ms.max(until_ms);
         }
         if may_leave_window && entry.wake_ms() > now.wall_ms {
             self.window.park(&entry);

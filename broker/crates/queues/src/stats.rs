@@ -15,6 +15,8 @@ pub struct QueueStats {
     pub(crate) is_full: bool,
     /// Whether waiting records fill the window.
     pub(crate) is_blocked: bool,
+    /// Whether records wait because they cannot be read.
+    pub(crate) has_unreadable: bool,
     /// The records that were recently deleted while unfinished.
     pub(crate) lost: u64,
 }

@@ -175,6 +175,7 @@ impl Shares {
             dead_letter_topic,
             full: stats.is_full,
             blocked: stats.is_blocked,
+            unreadable: stats.has_unreadable,
             lost: stats.lost,
         }
     }

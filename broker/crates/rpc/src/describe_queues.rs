@@ -43,6 +43,9 @@ pub struct QueuePartition {
     /// Whether waiting records fill the look-ahead, so that later ones cannot be delivered.
     #[serde(default)]
     pub blocked: bool,
+    /// Whether records wait because the leader cannot read them.
+    #[serde(default)]
+    pub unreadable: bool,
     /// The records that were deleted while unfinished, for an hour after the last of them.
     #[serde(default)]
     pub lost: u64,
@@ -52,6 +55,7 @@ impl QueuePartition {
     /// Describes what keeps records from entering or leaving the partition, or has taken them.
     pub fn obstacle(&self) -> Option<String> {
         let what = match () {
+            () if self.unreadable => "has jobs that its leader cannot read; the leader's log gives the cause",
             () if self.full => "is full; add workers, or raise queue.max.depth or the topic's retention.bytes",
             () if self.blocked => {
                 "delivers no later records, because waiting ones fill its look-ahead; raise queue.lookahead.records"

@@ -163,6 +163,18 @@ impl RemoteLog {
         self.find(offset, |_| true).await
     }
 
+    /// Returns the offset after the object that has `offset`, without waiting for the store. That object is a page of
+    /// the manifest if the segment's entry is not at hand.
+    pub fn object_end(&self, offset: i64) -> Option<i64> {
+        let mut end = None;
+        let visit = |entry: &RemoteEntry| {
+            end = Some(entry.end_offset);
+            true
+        };
+        let _ = self.find(offset, visit).now_or_never();
+        end
+    }
+
     /// Returns whether the manifest still needs an object.
     pub async fn lists(&self, ObjectId { name, is_replacement }: ObjectId) -> Result<bool> {
         // A replacement may fill a gap that the cached page does not show, and a gap may hide a damaged segment.

@@ -47,6 +47,15 @@ impl LetterBatch {
         self.letters.get(self.builder.record_count()).map(|letter| letter.offset)
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.builder.is_empty()
+    }
+
+    /// Leaves the remaining letters to a later batch.
+    pub(super) fn close(&mut self) {
+        self.letters.truncate(self.builder.record_count());
+    }
+
     /// Adds the letters of the records in `batches`.
     pub(super) fn add_copies(&mut self, batches: &Bytes) -> Result<(), BuildError> {
         for batch in split(batches).flatten() {
@@ -93,7 +102,7 @@ impl LetterBatch {
         let header_bytes: usize = headers.clone().map(|(name, value)| HEADER_OVERHEAD + name.len() + len(value)).sum();
         let size = self.builder.size() + RECORD_OVERHEAD + len(key) + len(value) + header_bytes;
         if !self.builder.is_empty() && size > self.max_bytes.min(MAX_BATCH_BYTES) {
-            self.letters.truncate(self.builder.record_count());
+            self.close();
             return Ok(());
         }
         if is_copy && size > self.max_bytes {

@@ -7,10 +7,13 @@ use goatq_coordinator::share::error::ShareStateError;
 use goatq_partition::PartitionReadError;
 
 use super::Queue;
+use super::records::ScanLimits;
 use crate::scheduler::{QueueRules, Scheduler};
 
 /// How long a preview reads the backlog.
 const PREVIEW_TIME: Duration = Duration::from_secs(3);
+/// No worker waits for a preview, so it waits for the object store until that fails.
+const PREVIEW_SCAN: ScanLimits = ScanLimits { store_wait: Duration::MAX, ..ScanLimits::FULL };
 
 /// What a change of settings would do to a backlog.
 #[derive(Debug, Default)]
@@ -44,7 +47,7 @@ impl Queue {
             if from >= end || self.shares.clock.monotonic() >= deadline {
                 break;
             }
-            let (to, entries) = self.scan(from, rules.clone()).await?;
+            let (to, entries) = self.scan(from, PREVIEW_SCAN, rules.clone()).await?;
             let (scheduler, now_ms) = (self.scheduler.lock(), self.shares.clock.wall_ms());
             for entry in entries.iter().filter(|entry| scheduler.ledger.is_needed(entry.offset)) {
                 *(if entry.is_unwanted(now_ms) { &mut removed } else { &mut kept }) += 1;

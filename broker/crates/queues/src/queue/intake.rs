@@ -10,7 +10,8 @@ use goatq_runtime::telemetry::log_limiter::log_limited;
 
 use super::Queue;
 use super::index_file::IndexFile;
-use super::records::MAX_SCAN_RECORDS;
+use super::records::{MAX_SCAN_RECORDS, ScanLimits};
+use crate::read::is_unreadable;
 use crate::scheduler::Scheduler;
 use crate::scheduler::memory::{RECORD_BYTES, SHORT_LOOKAHEAD};
 
@@ -56,6 +57,7 @@ impl Queue {
                     tracing::info!(group = ?self.key.group, partition = ?self.partition, ?offsets, "a new queue takes in the records from before its first consumer");
                 }
                 scheduler.on_log_start(log_start, now);
+                scheduler.skip_unreadable();
                 scheduler.tick(now);
                 (scheduler.rules().clone(), scheduler.is_drained())
             });
@@ -115,9 +117,10 @@ impl Intake {
         let end = queue.partition.end_for(rules.isolation());
         let Some(from) = next.filter(|from| *from < end && now >= self.paused_until) else { return false };
         let _scanning = queue.memory.lock().reserve(records.min(rules.lookahead) * RECORD_BYTES);
-        match queue.scan_up_to(from, records, rules).await {
+        match queue.scan(from, ScanLimits { records, ..ScanLimits::FULL }, rules).await {
             Ok((to, entries)) => queue.update(|scheduler, now| scheduler.on_scanned(from..to, &entries, now)),
             Err(_) if from < queue.partition.log_start_offset() => {}
+            Err(error) if is_unreadable(&error) => queue.on_read_failed(from, &error).await,
             Err(error) => self.pause(queue, "read the log", error),
         }
         true

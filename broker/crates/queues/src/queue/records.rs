@@ -2,6 +2,7 @@
 
 use std::fmt::Display;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use goatq_config::queue::registry;
@@ -13,6 +14,7 @@ use goatq_runtime::resources::Resource;
 
 use super::Queue;
 use crate::memory;
+use crate::read::{LogReader, STORE_WAIT};
 use crate::scheduler::entry::Entry;
 use crate::scheduler::{Grant, QueueRules};
 
@@ -29,19 +31,42 @@ fn undecodable(error: impl Display) -> PartitionReadError {
     PartitionReadError::Storage(format!("failed to decode a stored batch: {error}"))
 }
 
+/// How much one scan reads, and how long it waits.
+#[derive(Clone, Copy)]
+pub(super) struct ScanLimits {
+    pub(super) records: usize,
+    pub(super) bytes: usize,
+    pub(super) store_wait: Duration,
+}
+
+impl ScanLimits {
+    pub(super) const FULL: Self = Self { records: MAX_SCAN_RECORDS, bytes: MAX_READ_BYTES, store_wait: STORE_WAIT };
+}
+
+/// The records that have been read for some grants.
+#[derive(Default)]
+pub(super) struct GrantedRecords {
+    /// Holds only granted records.
+    pub(super) batches: Vec<Bytes>,
+    /// The offsets that the log still has.
+    pub(super) found: Vec<i64>,
+    /// The number of leading grants that the reads have covered.
+    pub(super) covered: usize,
+}
+
 impl Queue {
-    /// Reads on from `from`, which the group may see. Returns the offset reached, and the deliverable records below it.
-    pub(super) async fn scan(&self, from: i64, rules: Arc<QueueRules>) -> Result<(i64, Vec<Entry>)> {
-        self.scan_up_to(from, MAX_SCAN_RECORDS, rules).await
+    pub(super) fn reader(&self, isolation: Isolation, store_wait: Duration) -> LogReader<'_> {
+        LogReader { partition: &self.partition, leader_epoch: self.leader_epoch, isolation, store_wait }
     }
 
-    pub(super) async fn scan_up_to(
+    /// Reads on from `from`, which the group may see. Returns the offset reached, and the deliverable records below it.
+    pub(super) async fn scan(
         &self,
         from: i64,
-        max_records: usize,
+        limits: ScanLimits,
         rules: Arc<QueueRules>,
     ) -> Result<(i64, Vec<Entry>)> {
-        let read = self.partition.read_batches(self.leader_epoch, from, MAX_READ_BYTES, rules.isolation()).await?;
+        let read = self.reader(rules.isolation(), limits.store_wait).read(from, limits.bytes).await?;
         let end = read.next_offset();
         let deliverable = read.spans().filter(|span| read.is_deliverable(span));
         let batches = deliverable.map(|span| read.batch(&span).map_err(undecodable)).collect::<Result<Vec<_>>>()?;
@@ -52,10 +77,15 @@ impl Queue {
             // A worker may have forwarded the header from another queue.
             let is_forwarded = |only: &str| registry::is_elsewhere(&image, only, partition.topic());
             let skips = |only: &[u8]| only != group.as_bytes() && !str::from_utf8(only).is_ok_and(is_forwarded);
-            let mut entries = Vec::new();
+            let mut entries: Vec<Entry> = Vec::new();
             for record in batches.iter().flat_map(|batch| partition.decode(batch)) {
-                let record = record.map_err(undecodable)?;
-                if entries.len() >= max_records.min(rules.lookahead) {
+                let record = match (record, entries.last()) {
+                    (Ok(record), _) => record,
+                    // The next scan begins at the failure.
+                    (Err(_), Some(last)) => return Ok((last.offset + 1, entries)),
+                    (Err(error), None) => return Err(undecodable(error)),
+                };
+                if entries.len() >= limits.records.min(rules.lookahead) {
                     return Ok((record.offset, entries));
                 }
                 if record.offset >= from {
@@ -67,15 +97,14 @@ impl Queue {
         self.decode(bytes, decode).await
     }
 
-    /// Returns batches that hold only the granted records, and the offsets that the log still has.
-    pub(super) async fn read_granted(&self, mut grants: &[Grant]) -> Result<(Vec<Bytes>, Vec<i64>)> {
-        let (mut batches, mut found) = (Vec::new(), Vec::new());
-        while let Some(first) = grants.first() {
-            let steps = grants.windows(2).map(|pair| (pair[1].offset - pair[0].offset, pair[1].size));
+    /// Reads the granted records in order. After a failure, `records` has those before the one that failed.
+    pub(super) async fn read_granted(&self, grants: &[Grant], records: &mut GrantedRecords) -> Result<()> {
+        let GrantedRecords { batches, found, covered } = records;
+        while let Some(first) = grants.get(*covered) {
+            let steps = grants[*covered..].windows(2).map(|pair| (pair[1].offset - pair[0].offset, pair[1].size));
             let near = steps.take_while(|(gap, _)| *gap <= MAX_READ_GAP).map(|(gap, size)| gap as usize * size);
             let bytes = (first.size + near.sum::<usize>()).min(MAX_READ_BYTES);
-            let read =
-                self.partition.read_batches(self.leader_epoch, first.offset, bytes, Isolation::HighWatermark).await?;
+            let read = self.reader(Isolation::HighWatermark, STORE_WAIT).read(first.offset, bytes).await?;
             let below = |offset: i64| grants.partition_point(|grant| grant.offset < offset);
             for span in read.spans() {
                 let wanted: Vec<i64> =
@@ -83,6 +112,7 @@ impl Queue {
                 if wanted.is_empty() {
                     continue;
                 }
+                *covered = below(span.first);
                 let batch = read.batch(&span).map_err(undecodable)?;
                 if span.is_full() && wanted.len() as i64 == i64::from(span.record_count) {
                     // A copy, so that the response does not keep the whole read in memory.
@@ -97,9 +127,9 @@ impl Queue {
                     found.extend(offsets);
                 }
             }
-            grants = &grants[below(read.next_offset())..];
+            *covered = below(read.next_offset());
         }
-        Ok((batches, found))
+        Ok(())
     }
 
     /// Runs `work` here if it is cheap, and otherwise on a blocking thread once there is memory for its codec.

@@ -93,8 +93,10 @@ impl Queue {
                 self.call(|scheduler, now| scheduler.on_dead_letter_topic_removed(rules.share.max_deliveries, now));
                 tokio::task::yield_now().await;
             } else if self.flush().await.is_ok() {
-                let written = self.shares.dead_letters.write(&self.key.group, &self.partition, &letters).await;
-                self.call(|scheduler, now| scheduler.on_dead_lettered(&letters[..written], now));
+                match self.shares.dead_letters.write(&self.key.group, &self.partition, &letters).await {
+                    Ok(written) => self.call(|scheduler, now| scheduler.on_dead_lettered(&letters[..written], now)),
+                    Err(error) => self.on_read_failed(letters[0].offset, &error).await,
+                }
             } else {
                 sleep(RETRY_BACKOFF).await;
             }

@@ -36,10 +36,15 @@ impl Scheduler {
                 && let Some(offset) = self.ledger.next_unfinished(from)
             {
                 from = offset + 1;
-                if !self.locks.contains_key(&offset) && !self.archiving.contains(&offset) {
-                    self.stale_entries += usize::from(self.is_indexed(offset));
-                    self.archive(offset, Cause::Overflow, self.ledger.deliveries(offset), now);
+                if self.locks.contains_key(&offset) || self.archiving.contains(&offset) {
+                    continue;
                 }
+                // Only the scan can tell a job from a marker or an aborted record.
+                if !self.is_scanned(offset) {
+                    break;
+                }
+                self.stale_entries += usize::from(self.is_indexed(offset));
+                self.archive(offset, Cause::Overflow, self.ledger.deliveries(offset), now);
             }
             // Dead letters that cannot be written must not let the backlog grow without a bound.
             if self.archiving.len() < MAX_ARCHIVING {

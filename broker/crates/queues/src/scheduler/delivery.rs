@@ -132,7 +132,10 @@ impl Scheduler {
         let workers = if is_shared { idle.max(1) } else { 1 };
         let available = if self.paused_until_ms.is_some() { 0 } else { self.window.ready_count() };
         for _ in 0..available.div_ceil(workers) {
-            let Some(entry) = self.window.peek().filter(|_| !self.is_at_lock_limit()) else { break };
+            let Some(entry) = self.window.peek() else { break };
+            if self.is_at_lock_limit() || self.is_held_back(entry.offset) {
+                break;
+            }
             debug_assert!(!self.locks.contains_key(&entry.offset), "a ready record has no lock");
             debug_assert!(self.ledger.is_unfinished(entry.offset), "a finished record is never delivered");
             let before = self.ledger.attempts().get(&entry.offset);
@@ -155,6 +158,7 @@ impl Scheduler {
     /// Sends a worker the records that it holds but can no longer acknowledge, as the same deliveries.
     fn return_held(&mut self, holder: Holder, allowance: &mut Allowance, now: Now) -> Vec<Grant> {
         let held = self.returns.range((holder, i64::MIN)..=(holder, i64::MAX));
+        let held = held.filter(|(_, offset)| !self.is_held_back(*offset));
         let held = held.filter_map(|(_, offset)| Some((self.window.entries().get(offset)?, self.locks.get(offset)?)));
         let grants = held.map(|(entry, lock)| {
             let (offset, size) = (entry.offset, entry.size as usize);

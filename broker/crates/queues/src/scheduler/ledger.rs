@@ -193,6 +193,15 @@ impl Ledger {
         0
     }
 
+    /// Makes the offsets from the end up to `end` unfinished, as far as there is room. Returns how far that is.
+    pub(super) fn extend_to(&mut self, end: i64) -> i64 {
+        let added = self.end()..end;
+        self.skip_to(end);
+        let lacking = self.reopen(added).cast_signed();
+        self.head.end_offset -= lacking;
+        end - lacking
+    }
+
     /// Returns the offset at which the group began, once.
     pub(super) fn take_skipped_end(&mut self) -> i64 {
         std::mem::take(&mut self.head.skipped_end)

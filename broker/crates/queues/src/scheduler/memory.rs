@@ -30,7 +30,7 @@ impl Scheduler {
 
     /// Returns how many offsets below `log_end` the scan has yet to cover.
     pub(crate) fn unscanned(&self, log_end: i64) -> usize {
-        let next = self.ledger.next_unfinished(self.cursor).unwrap_or(self.ledger.end());
+        let next = self.ledger.next_unfinished(self.next_skipped().unwrap_or(self.cursor)).unwrap_or(self.ledger.end());
         usize::try_from(log_end - next).unwrap_or(0)
     }
 

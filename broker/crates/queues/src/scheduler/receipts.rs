@@ -77,12 +77,13 @@ impl Scheduler {
         self.window
             .follower(entry)
             .filter(|next| next.due_ms <= now.wall_ms && !self.locks.contains_key(&next.offset))
-            .filter(|next| !self.goes_alone(self.ledger.deliveries(next.offset)))
+            .filter(|next| !self.goes_alone(self.ledger.deliveries(next.offset)) && !self.is_held_back(next.offset))
     }
 
     /// Renews the holder's locks, and returns their records as the same deliveries.
     fn repeat(&mut self, request: Receive, allowance: &mut Allowance, now: Now) -> Vec<Grant> {
         let held = self.locks.iter().filter(|(_, lock)| lock.holder == Some(request.holder));
+        let held = held.take_while(|(offset, _)| !self.is_held_back(**offset));
         let grants = held.filter_map(|(&offset, lock)| {
             let size = self.window.entries().get(&offset)?.size as usize;
             Some(Grant { offset, deliveries: lock.deliveries, size, is_return: true })

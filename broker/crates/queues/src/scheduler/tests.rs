@@ -4,6 +4,7 @@ mod fixture;
 mod locks;
 mod memory;
 mod receipts;
+mod unreadable;
 mod unsent;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -270,13 +271,13 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(100))]
 
     #[test]
-    fn no_record_is_lost_early_or_out_of_order(steps in prop::collection::vec((0..12, 0_i64..60), 1..300)) {
+    fn no_record_is_lost_early_or_out_of_order(steps in prop::collection::vec((0..14, 0_i64..60), 1..300)) {
         run_steps("queue.ordering=key", &steps);
         run_steps("queue.fairness.header=key", &steps);
     }
 }
 
-/// Interleaves single steps of the intake with deliveries, torn writes and reloads.
+/// Interleaves single steps of the intake with deliveries, torn writes, failed reads and reloads.
 fn run_steps(order: &str, steps: &[(i32, i64)]) {
     let mut queue = Fixture::new(&format!(
         "{order} queue.lookahead.records=10 queue.retry.backoff.ms=9 errors.deadletterqueue.topic.name=dlq.a"
@@ -321,10 +322,16 @@ fn run_steps(order: &str, steps: &[(i32, i64)]) {
                 queue.scheduler.ledger.on_write_failed(&change);
                 queue.coordinator.write(change, number as usize % 5).unwrap();
             }
-            _ if number < 30 => queue.reload(),
+            11 if number < 30 => queue.reload(),
+            12 => queue.broken = queue.log_end * (number % 4) / 4..queue.log_end * number / 60,
+            13 if !queue.broken.is_empty() => {
+                queue.scheduler.on_read_failed(queue.broken.start..queue.log_end, queue.now);
+                queue.advance(number * 3);
+            }
             _ => {}
         }
     }
+    queue.broken = 0..0;
     for _ in 0..2 {
         queue.advance(LOCK_MS);
         accepted.extend(queue.drain());

@@ -7,6 +7,7 @@ use std::ops::Bound::{Excluded, Included};
 
 use super::entry::Entry;
 use super::memory::{map_bytes, set_bytes};
+use super::unreadable::Unreadable;
 
 /// The most keys whose first records wait in the index. Each takes about 60 bytes of memory.
 const MAX_PARKED: usize = 2_000_000;
@@ -35,6 +36,8 @@ pub(super) struct Window {
     overdue: BTreeSet<i64>,
     /// The tenant that was served last, per priority.
     served: BTreeMap<u8, u64>,
+    /// No record at these offsets becomes ready.
+    pub(super) unreadable: Unreadable,
 }
 
 impl Window {
@@ -95,6 +98,9 @@ impl Window {
         }
         if entry.due_ms > now_ms {
             self.alarms.insert((entry.due_ms, entry.offset));
+            return false;
+        }
+        if self.unreadable.contains(entry.offset) {
             return false;
         }
         entry.key.is_none_or(|key| self.first_of(key) == Some(entry.offset)) && self.ready.insert(rank(entry))

@@ -1,6 +1,7 @@
 //! A scheduler with a log and an index file in memory, and a real share coordinator shard.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -94,6 +95,8 @@ pub(super) struct Fixture {
     pub(super) coordinator: Coordinator,
     pub(super) log: BTreeMap<i64, RecordView>,
     pub(super) log_end: i64,
+    /// The offsets at which a scan or a probe fails.
+    pub(super) broken: Range<i64>,
     pub(super) file: BTreeMap<u64, Bytes>,
     pub(super) now: Now,
 }
@@ -104,7 +107,7 @@ impl Fixture {
             (Coordinator::default(), Now { monotonic: Duration::ZERO, wall_ms: 1_000_000, expiry_delay_ms: Some(0) });
         coordinator.call(ShareRequest::Initialize { key: key(), state_epoch: 1, start_offset: -1 }, 1).unwrap();
         let scheduler = coordinator.load(rules(configs), now);
-        Self { scheduler, coordinator, log: BTreeMap::new(), log_end: 0, file: BTreeMap::new(), now }
+        Self { scheduler, coordinator, log: BTreeMap::new(), log_end: 0, broken: 0..0, file: BTreeMap::new(), now }
     }
 
     /// Appends records, each given as its headers. The header `key` is also the key.
@@ -126,7 +129,15 @@ impl Fixture {
     /// Does one step of the intake, and returns whether there was one.
     pub(super) fn step(&mut self) -> bool {
         self.scheduler.on_log_start(0, self.now);
+        self.scheduler.skip_unreadable();
         self.scheduler.tick(self.now);
+        if let Some((start, Duration::ZERO)) = self.scheduler.next_probe(self.now) {
+            match self.scheduler.needed_in_range(start).filter(|offset| self.broken.contains(offset)) {
+                Some(offset) => self.scheduler.on_probe_failed(offset..self.broken.end, self.now),
+                None => self.scheduler.on_readable(start, self.now),
+            }
+            return true;
+        }
         self.file.extend(self.scheduler.index.spill().into_iter().map(|(block, data)| (block.position, data)));
         if let Some(block) = self.scheduler.index.next_read() {
             assert!(!self.scheduler.index.restore(block, &self.file[&block.position][1..]));
@@ -134,7 +145,14 @@ impl Fixture {
             return true;
         }
         let Some(from) = self.scheduler.next_scan().filter(|from| *from < self.log_end) else { return false };
-        let to = self.log.range(from..).nth(5).map_or(self.log_end, |(offset, _)| *offset);
+        if self.broken.contains(&from) {
+            self.scheduler.on_read_failed(from..self.broken.end, self.now);
+            return true;
+        }
+        let mut to = self.log.range(from..).nth(5).map_or(self.log_end, |(offset, _)| *offset);
+        if from < self.broken.start {
+            to = to.min(self.broken.start);
+        }
         let entries: Vec<_> = self
             .log
             .range(from..to)

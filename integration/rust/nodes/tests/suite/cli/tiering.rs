@@ -2,6 +2,7 @@
 
 mod damage;
 mod identity;
+mod queues;
 mod replicas;
 
 use std::ops::Range;
