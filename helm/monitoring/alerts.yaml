@@ -254,6 +254,15 @@ groups:
           summary: "{{ $labels.instance }} cannot load the new TLS files of listener {{ $labels.listener }}."
           runbook_url: docs/operate/runbook.md#goatqcertificatereloadfailed
 
+      - alert: GoatQLoginRenewalFailed
+        expr: goatq_sasl_renewal_failed{job=~".*goatq.*"} > 0
+        # Tokens often last five minutes, and are renewed after half of that.
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} cannot renew its {{ $labels.credential }}."
+          runbook_url: docs/operate/runbook.md#goatqloginrenewalfailed
+
       - alert: GoatQBackupOld
         expr: min by (namespace, job) (goatq_backup_age_seconds{job=~".*goatq.*"}) > 26 * 3600
         for: 10m

@@ -20,6 +20,7 @@ mod network;
 mod preflight;
 mod queues;
 mod recovery;
+mod renewals;
 mod replication;
 mod resources;
 mod restarts;

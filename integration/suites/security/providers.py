@@ -20,10 +20,12 @@ from security.harness import attempt, run, wait_until
 REALM = "GOATQ.TEST"
 ISSUER = "https://issuer.test"
 SERVICE = f"kafka/localhost@{REALM}"
+# The lifetime of the tickets of the principal "brief".
+BRIEF_SECONDS = 50
 
 
 @contextmanager
-def start_kdc(directory: Path) -> Iterator[None]:
+def start_kdc(directory: Path) -> Iterator[Process]:
     """Runs a KDC, and writes krb5.conf and a NAME.keytab for each principal. The environment must name that file."""
     address = f"127.0.0.1:{reserve_port()}"
     (directory / "krb5.conf").write_text(f"""[libdefaults]
@@ -41,12 +43,13 @@ qualify_shortname = ""
 }}
 """)
     run("kdb5_util", "create", "-s", "-P", "master")
-    for principal in [SERVICE, "other/localhost", "ada", "eve", "batch/ADA"]:
-        run("kadmin.local", "addprinc", "-randkey", principal)
+    for principal in [SERVICE, "other/localhost", "ada", "eve", "batch/ADA", "brief"]:
+        lifetime = BRIEF_SECONDS if principal == "brief" else 86400
+        run("kadmin.local", "addprinc", "-randkey", "-maxlife", f"{lifetime} seconds", principal)
         run("kadmin.local", "ktadd", "-k", directory / f"{principal.split('/')[0]}.keytab", principal)
-    with Process(["krb5kdc", "-n"], directory / "kdc.log"):
+    with Process(["krb5kdc", "-n"], directory / "kdc.log") as process:
         wait_until(lambda: attempt("kinit", "-kt", directory / "ada.keytab", "ada") == "ok", "the KDC to start")
-        yield
+        yield process
 
 
 class IdentityProvider:
@@ -61,6 +64,11 @@ class IdentityProvider:
         # The lifetime of the tokens from the endpoint, and how many it has issued.
         self.lifetime = lifetime
         self.issued = 0
+        # Requests hang while this is clear.
+        self.responds = threading.Event()
+        self.responds.set()
+        # The statuses and documents that replace the next responses.
+        self.faults: list[tuple[int, object]] = []
 
     def token(self, algorithm: str = "RS256", lifetime: int = 3600, **claims: object) -> str:
         now = int(time.time())
@@ -96,6 +104,9 @@ class IdentityProvider:
                     self.respond(401, {"error": "invalid_client"})
 
             def respond(self, status: int, document: object) -> None:
+                provider.responds.wait()
+                if provider.faults:
+                    status, document = provider.faults.pop(0)
                 body = json.dumps(document).encode()
                 self.send_response_only(status)
                 self.send_header("Content-Length", str(len(body)))
@@ -115,4 +126,5 @@ class IdentityProvider:
             try:
                 yield f"{'https' if key_and_certificate else 'http'}://127.0.0.1:{server.server_port}/"
             finally:
+                self.responds.set()
                 server.shutdown()

@@ -49,6 +49,7 @@ def broker(folder, url, options):
             "security.protocol": "SASL_PLAINTEXT",
             "sasl.mechanism": "OAUTHBEARER",
             "sasl.oauthbearer.token.endpoint.url": url,
+            "sasl.login.retry.backoff.max.ms": 0,
             "sasl.jaas.config": f"{OAUTH} clientId=ada clientSecret=secret {options};",
         }
         path = write_properties(folder / "client.properties", client)

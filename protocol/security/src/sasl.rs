@@ -7,6 +7,8 @@ mod client;
 pub mod gssapi;
 pub mod jaas;
 pub mod oauth;
+#[doc(hidden)]
+pub mod renewal;
 mod scram;
 
 use std::io::Read;
@@ -16,7 +18,7 @@ pub use client::{ClientCredentials, ClientExchange};
 
 use crate::Properties;
 
-/// Maximum size of a JAAS file, a key set or a token endpoint's response.
+/// Maximum size of a JAAS file, a keytab, a key set or a token endpoint's response.
 const MAX_DOCUMENT_BYTES: u64 = 4 << 20;
 
 /// Why a SASL operation failed. The text contains no secret.

@@ -34,7 +34,7 @@ use super::topics::Topic;
 use super::{Admin, AdminError, ErrorKind, Result, Target, check, single};
 
 /// The values of [`Finding::check`].
-pub const CHECKS: [&str; 22] = [
+pub const CHECKS: [&str; 23] = [
     "quorum",
     "brokers",
     "addresses",
@@ -53,6 +53,7 @@ pub const CHECKS: [&str; 22] = [
     "transactions",
     "certificates",
     passwords::CHECK,
+    "logins",
     "mirrors",
     "schemas",
     tiering::CHECK,

@@ -36,7 +36,7 @@ pub struct EnabledMechanism {
     pub verifier: Verifier,
     /// `connections.max.reauth.ms`.
     pub max_session: Option<Duration>,
-    /// Separate for each mechanism, so that a slow identity provider delays no other logins.
+    /// Separate for each mechanism, so that slow logins by one delay no others.
     pub slots: Arc<Semaphore>,
 }
 

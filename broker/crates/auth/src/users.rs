@@ -15,7 +15,8 @@ use goatq_controller::decide::configs::{ConfigChange, ConfigOperation};
 use goatq_controller::image::{ConfigKind, ConfigResource, MetadataImage};
 use goatq_security::sasl::SaslError;
 use goatq_security::sasl::gssapi::{Accepted, AcceptorExchange};
-use goatq_security::sasl::oauth::{TokenValidator, parse_initial_response};
+use goatq_security::sasl::oauth::{InvalidToken, TokenValidator, parse_initial_response};
+use goatq_security::sasl::renewal::Wait;
 use parking_lot::Mutex;
 use rand::Rng;
 use rand::rngs::StdRng;
@@ -41,6 +42,8 @@ pub struct Exchange {
     /// A Kerberos context is not `Sync`.
     kerberos: Mutex<Option<AcceptorExchange>>,
     is_token_rejected: bool,
+    /// Set while the bearer token's key is unknown.
+    key_fetch: Option<Wait>,
 }
 
 impl Exchange {
@@ -51,7 +54,16 @@ impl Exchange {
             scram: None,
             kerberos: None.into(),
             is_token_rejected: false,
+            key_fetch: None,
         })
+    }
+
+    /// Waits for the provider if the last step lacked the token's key. Returns whether to repeat the step.
+    pub async fn await_key(&mut self) -> bool {
+        let Some(fetch) = &mut self.key_fetch else { return false };
+        let is_repeated = fetch.next().await;
+        self.is_token_rejected &= !is_repeated;
+        is_repeated
     }
 }
 
@@ -99,7 +111,7 @@ pub enum AuthenticationError {
     DelegationToken,
 }
 
-type StepResult = Result<SaslStep, AuthenticationError>;
+pub type StepResult = Result<SaslStep, AuthenticationError>;
 
 /// Authenticates clients against the known users.
 #[derive(Debug)]
@@ -175,12 +187,19 @@ impl Users {
         self.config.http.iter().any(in_config) || self.config.http_hashes.iter().copied().any(in_metadata)
     }
 
-    /// Returns the subject of a bearer token that is valid for the HTTP port. May block.
-    pub fn bearer_subject(&self, token: &str, now_ms: i64) -> Option<String> {
-        self.config.http.iter().find_map(|enabled| match &enabled.verifier {
-            Verifier::Bearer(validator) => validator.validate(token, now_ms).ok().map(|token| token.subject),
-            _ => None,
-        })
+    /// Returns the subject of a bearer token that is valid for the HTTP port. Otherwise, with `may_fetch`, returns the
+    /// fetches that could bring its key.
+    pub fn bearer_subject(&self, token: &str, now_ms: i64, may_fetch: bool) -> Result<String, Vec<Wait>> {
+        let mut lacking = Vec::new();
+        for enabled in &self.config.http {
+            let Verifier::Bearer(validator) = &enabled.verifier else { continue };
+            match validator.validate_with_held_keys(token, now_ms) {
+                Ok(token) => return Ok(token.subject),
+                Err(InvalidToken::UnknownKey(id)) if may_fetch => lacking.push((validator, id)),
+                Err(_) => {}
+            }
+        }
+        Err(lacking.into_iter().map(|(validator, id)| validator.look_for_key(id, now_ms)).collect())
     }
 
     /// Builds the config changes that create a bootstrap user. One password for both mechanisms becomes a pair.
@@ -240,7 +259,14 @@ fn bearer(exchange: &mut Exchange, validator: &TokenValidator, message: &[u8], n
         return Ok(SaslStep::RejectionAcknowledged);
     }
     let (authzid, token) = parse_initial_response(message).ok_or(AuthenticationError::Malformed)?;
-    match validator.validate(token, now_ms) {
+    let validated = validator.validate_with_held_keys(token, now_ms);
+    match &validated {
+        Err(InvalidToken::UnknownKey(id)) => {
+            exchange.key_fetch.get_or_insert_with(|| validator.look_for_key(id.clone(), now_ms));
+        }
+        _ => exchange.key_fetch = None,
+    }
+    match validated {
         Ok(token) if authzid.is_empty() || authzid == token.subject => {
             let identity = Identity { expiry_ms: Some(token.expiry_ms), ..Identity::user(&token.subject) };
             Ok(SaslStep::Complete(Bytes::new(), identity))
@@ -248,7 +274,7 @@ fn bearer(exchange: &mut Exchange, validator: &TokenValidator, message: &[u8], n
         Ok(_) => Err(AuthenticationError::AuthorizationId),
         Err(reason) => {
             exchange.is_token_rejected = true;
-            Ok(SaslStep::TokenRejected(reason))
+            Ok(SaslStep::TokenRejected(reason.into()))
         }
     }
 }

@@ -21,6 +21,7 @@ use goatq_net::transport::Transport;
 use goatq_protocol::client::{ClientCodec, ResponseError};
 use goatq_protocol::message::{DescribeClusterRequest, MetadataRequest};
 use goatq_security::client::ClientSecurity;
+use goatq_security::sasl::SaslError;
 use goatq_security::{Properties, providers};
 use serde::Serialize;
 use tokio::time::{Instant, sleep, timeout};
@@ -247,11 +248,21 @@ impl ClientArgs {
         let client_id = properties.get("client.id").map_or(CLIENT_ID, String::as_str);
         let servers = self.bootstrap_server.as_ref().or(properties.get(SERVERS));
         let servers = parse::addresses(servers.map_or(DEFAULT_SERVER, String::as_str)).map_err(exit::Usage)?;
-        let connector = TcpConnector { servers, security, accepts_old_kafka: self.accepts_old_kafka };
+        let connector = TcpConnector { servers, security: security.clone(), accepts_old_kafka: self.accepts_old_kafka };
         let admin = Admin::new(Arc::new(connector), client_id, self.retry());
         let portable = self.accepts_old_kafka.then(|| admin.portable());
         let (deadline, mut progress) = (Instant::now() + self.wait.unwrap_or_default(), Progress::new());
         loop {
+            if let Err(error) = security.await_token().await {
+                let is_unavailable = matches!(error, SaslError::Unavailable(_));
+                if Instant::now() >= deadline {
+                    let kind = if is_unavailable { ErrorKind::Unreachable } else { ErrorKind::Unauthenticated };
+                    return Err(AdminError::new(kind, error.to_string())).context("cannot get a token");
+                }
+                progress.update(format!("waiting for a token: {error}"));
+                sleep(POLL_INTERVAL).await;
+                continue;
+            }
             let Err(error) = portable.as_ref().unwrap_or(&admin).try_cluster().await else { return Ok(admin) };
             if Instant::now() >= deadline {
                 let hint =

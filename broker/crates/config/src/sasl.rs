@@ -152,7 +152,7 @@ impl<'a> Entry<'a> {
         Err(invalid(JAAS, "[hidden]", format!("{problem} for PLAIN on listener {}", self.listener)))
     }
 
-    /// With `is_check`, an identity provider that is down is an error. A node starts without it and retries.
+    /// With `is_check`, an identity provider that is down is an error. A node does not wait for it.
     fn enable(&self, is_internal: bool, is_check: bool) -> Result<Arc<EnabledMechanism>, InvalidValue> {
         let module = self.modules.first().cloned().unwrap_or_default();
         let verifier = match self.mechanism.parse() {
@@ -163,12 +163,8 @@ impl<'a> Entry<'a> {
             }
             Err(_) => {
                 let validator = TokenValidator::new(&self.properties, &module).map_err(|error| self.error(error))?;
-                match validator.load_keys() {
-                    Err(SaslError::Unavailable(error)) if !is_check => {
-                        tracing::warn!(listener = self.listener, error, "OAUTHBEARER logins fail until the JWKS loads");
-                    }
-                    loaded => loaded.map_err(|error| self.error(error))?,
-                }
+                let loaded = if is_check { validator.load_keys() } else { validator.start_fetching_keys() };
+                loaded.map_err(|error| self.error(error))?;
                 Verifier::Bearer(Box::new(validator))
             }
         };
@@ -292,7 +288,7 @@ impl LiveConfig {
         users
     }
 
-    /// Loads the JAAS file, key sets and keytabs. Blocks.
+    /// Loads the JAAS file and keytabs, and begins to fetch key sets. Blocks.
     pub fn load_sasl(&self) -> Result<SaslConfig, InvalidValue> {
         let mut sasl = self.with_layers(|layers| load(layers, &self.current(), false))?;
         sasl.http_hashes = self.http_hashes(&sasl);

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use goatq_auth::audit::{Actor, AuditLog};
 use goatq_auth::mechanisms::{EnabledMechanism, MAX_VERIFICATIONS, Verifier};
-use goatq_auth::users::{Exchange, INVALID_TOKEN, Identity, SaslStep, Users};
+use goatq_auth::users::{Exchange, INVALID_TOKEN, Identity, SaslStep, StepResult, Users};
 use goatq_controller::image::SharedImage;
 use goatq_protocol::frame::encode_response;
 use goatq_protocol::header::RequestHeader;
@@ -143,13 +143,12 @@ impl SaslServer {
         token: Bytes,
         image: SharedImage,
     ) -> SaslAuthenticateResponse {
-        let Some(mut exchange) = connection.login.take() else {
+        let Some(exchange) = connection.login.take() else {
             let message = "No SASL authentication is in progress on this connection.";
             return error_response(ErrorCode::IllegalSaslState, message);
         };
         let mechanism = exchange.mechanism.clone();
-        let step = move |users: &Users, now_ms| (users.authenticate(&mut exchange, &token, &image, now_ms), exchange);
-        let (step, exchange) = self.verify(&mechanism.slots, step).await;
+        let (step, exchange) = self.step(exchange, token, image).await;
         let auth_bytes = match step {
             Ok(SaslStep::Challenge(challenge)) => challenge,
             Ok(SaslStep::Complete(auth_bytes, identity)) => {
@@ -183,6 +182,22 @@ impl SaslServer {
         SaslAuthenticateResponse { auth_bytes, ..Default::default() }
     }
 
+    /// A login that waits for a new signing key holds no slot, so that it delays no other.
+    async fn step(&self, mut exchange: Box<Exchange>, token: Bytes, image: SharedImage) -> (StepResult, Box<Exchange>) {
+        let slots = exchange.mechanism.slots.clone();
+        loop {
+            let token = token.clone();
+            let image = image.clone();
+            let step =
+                move |users: &Users, now_ms| (users.authenticate(&mut exchange, &token, &image, now_ms), exchange);
+            let result;
+            (result, exchange) = self.verify(&slots, step).await;
+            if !exchange.await_key().await {
+                return (result, exchange);
+            }
+        }
+    }
+
     /// Handles a token that follows SaslHandshake v0. This framing has no error code, so a failure gets no response.
     /// Neither does the last token of GSSAPI.
     pub async fn authenticate_raw(&self, connection: &ConnectionInfo, token: Bytes, image: SharedImage) -> Outcome {
@@ -200,24 +215,42 @@ impl SaslServer {
     pub async fn verify_password(&self, user: &str, password: &str, image: SharedImage) -> Option<String> {
         let user = user.to_owned();
         let password = password.to_owned();
-        self.verify_http(move |users, _| users.has_password(&user, &password, &image).then_some(user)).await
+        let check = move |users: &Users, _| users.has_password(&user, &password, &image).then_some(user);
+        self.http_principal(self.verify(&self.http_slots, check).await).await
     }
 
     /// Checks a bearer token for the HTTP port. Returns the principal.
     pub async fn verify_bearer(&self, token: &str) -> Option<String> {
-        let token = token.to_owned();
-        self.verify_http(move |users, now_ms| users.bearer_subject(&token, now_ms)).await
+        self.http_principal(self.bearer_subject(token).await).await
     }
 
-    async fn verify_http(&self, check: impl FnOnce(&Users, i64) -> Option<String> + Send + 'static) -> Option<String> {
-        let user = self.verify(&self.http_slots, check).await;
+    async fn bearer_subject(&self, token: &str) -> Option<String> {
+        let check = |may_fetch| {
+            let token = token.to_owned();
+            self.verify(&self.http_slots, move |users, now_ms| users.bearer_subject(&token, now_ms, may_fetch))
+        };
+        let fetches = match check(true).await {
+            Ok(user) => return Some(user),
+            Err(fetches) => fetches,
+        };
+        for mut fetch in fetches {
+            while fetch.next().await {
+                if let Ok(user) = check(false).await {
+                    return Some(user);
+                }
+            }
+        }
+        None
+    }
+
+    async fn http_principal(&self, user: Option<String>) -> Option<String> {
         if user.is_none() {
             tokio::time::sleep(self.users.failure_delay).await;
         }
         user.map(|user| format!("User:{user}"))
     }
 
-    /// Runs a check, which may derive keys, read a keytab or fetch a key set, off the network thread.
+    /// Runs a check, which may derive keys or use Kerberos, off the network thread.
     async fn verify<T: Send + 'static>(
         &self,
         slots: &Arc<Semaphore>,

@@ -11,6 +11,7 @@ use goatq_config::live::hosts::PER_IP_OVERRIDES;
 use goatq_config::settings::Problem;
 use goatq_config::{schemas, sqs};
 use goatq_net::certificates;
+use goatq_security::sasl::renewal;
 use rustix::fs::{Access, access};
 
 use super::preflight;
@@ -38,6 +39,9 @@ pub(crate) fn dry_run(live: LiveConfig) -> Vec<Problem> {
     }
     for Problem { key, what, .. } in live.check_peer_credentials() {
         report(&key, what);
+    }
+    for failure in renewal::failures().into_iter().filter(|failure| failure.hangs) {
+        report("sasl.enabled.mechanisms", failure.text);
     }
     let is_alone = config.quorum.is_sole_voter(config.identity.node_id);
     if !is_alone && matches!(configured_or_known_cluster(&*disk, &config), Ok(None)) {

@@ -232,6 +232,7 @@ pub(super) async fn start_until(
 
 async fn start_all(options: NodeOptions, mut starting: StartupContext) -> Result<Option<RunningNode>, StartError> {
     let initial_config = starting.config.current();
+    super::renewals::watch(&starting);
     let http = start_http(&starting).await?;
     super::schemas::check_port(&starting).await.and_then(|()| super::sqs::check_port(&starting))?;
     check_directories(&starting, options.disk.clone()).await?;

@@ -35,11 +35,12 @@ impl ClientSecurity {
     /// `PermissionDenied` if either side rejects the other, or the channel's error.
     pub async fn authenticate(&self, channel: &mut impl RequestChannel, host: &str) -> io::Result<Option<Duration>> {
         let Some(credentials) = &self.sasl else { return Ok(None) };
+        Box::pin(credentials.prepare(Some(host))).await.map_err(to_io_error)?;
         select_mechanism(channel, credentials.mechanism()).await?;
         let mut exchange = credentials.start(host).map_err(to_io_error)?;
         let (mut challenge, mut lifetime_ms) = (Bytes::new(), 0);
         for _ in 0..MAX_ROUND_TRIPS {
-            // A step may derive a key, or wait for a token endpoint or a KDC.
+            // A step may derive a key, or read a file.
             let token;
             (token, exchange) = tokio::task::spawn_blocking(move || (exchange.step(&challenge), exchange)).await?;
             let Some(token) = token.map_err(to_io_error)? else {
@@ -52,6 +53,14 @@ impl ClientSecurity {
             (challenge, lifetime_ms) = (response.auth_bytes, response.session_lifetime_ms);
         }
         Err(rejected("the broker does not end the exchange"))
+    }
+
+    /// Waits until there is a valid bearer token, if the mechanism needs one. A broker limits the time for a login, so
+    /// a command calls this before it connects.
+    #[doc(hidden)]
+    pub async fn await_token(&self) -> Result<(), SaslError> {
+        let Some(credentials) = &self.sasl else { return Ok(()) };
+        credentials.prepare(None).await
     }
 }
 

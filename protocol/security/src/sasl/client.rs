@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use super::jaas::{self, LoginModule};
-use super::oauth::TokenSource;
+use super::oauth::{Token, TokenSource};
 use super::scram::{self, ScramUser};
 use super::{SaslError, gssapi, setting};
 use crate::Properties;
@@ -83,6 +83,15 @@ impl ClientCredentials {
         matches!(self.secret, Secret::Bearer(_) | Secret::Kerberos(_))
     }
 
+    /// Waits until there is a valid token, or a ticket for `host`, so that no step holds a thread for that.
+    pub(crate) async fn prepare(&self, host: Option<&str>) -> Result<(), SaslError> {
+        match (&self.secret, host) {
+            (Secret::Bearer(source), _) => source.prepare().await,
+            (Secret::Kerberos(initiator), Some(host)) => initiator.prepare(host).await,
+            _ => Ok(()),
+        }
+    }
+
     /// Starts an exchange with the broker at `host`. Does not block.
     ///
     /// # Errors
@@ -106,7 +115,7 @@ enum State {
     ScramProof(Arc<ScramUser>, String),
     ScramVerify(String),
     Bearer(Arc<TokenSource>),
-    BearerSent(Arc<TokenSource>),
+    BearerSent(Arc<TokenSource>, Arc<Token>),
     KerberosFirst(Arc<gssapi::Initiator>, String),
     Kerberos(gssapi::InitiatorExchange),
     Complete,
@@ -139,11 +148,16 @@ impl ClientExchange {
                 (Some(message.into()), State::ScramVerify(expected))
             }
             State::ScramVerify(expected) => scram::verify(&expected, challenge).map(|()| (None, State::Complete))?,
-            State::Bearer(source) => (Some(source.initial_response()?.into()), State::BearerSent(source)),
-            State::BearerSent(source) if !challenge.is_empty() => return Err(source.on_rejection(challenge)),
+            State::Bearer(source) => {
+                let (message, token) = source.initial_response()?;
+                (Some(message.into()), State::BearerSent(source, token))
+            }
+            State::BearerSent(source, token) => {
+                source.on_response(token, challenge).map(|()| (None, State::Complete))?
+            }
             State::KerberosFirst(initiator, host) => kerberos(initiator.start(&host)?)?,
             State::Kerberos(exchange) => kerberos(exchange)?,
-            State::BearerSent(_) | State::Complete => (None, State::Complete),
+            State::Complete => (None, State::Complete),
             State::Failed => return Err(SaslError::Rejected("the SASL exchange has failed".to_owned())),
         };
         self.0 = next;

@@ -8,7 +8,11 @@ mod credential;
 mod disabled;
 #[cfg(feature = "gssapi")]
 mod exchange;
+#[cfg(feature = "gssapi")]
+mod keytab;
 mod rules;
+#[cfg(feature = "gssapi")]
+mod ticket;
 
 #[cfg(not(feature = "gssapi"))]
 use disabled as exchange;

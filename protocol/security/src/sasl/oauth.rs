@@ -5,8 +5,13 @@ mod keys;
 mod source;
 mod validator;
 
-pub(super) use source::TokenSource;
+pub(super) use source::{Token, TokenSource};
+#[doc(hidden)]
+pub use validator::InvalidToken;
 pub use validator::{TokenValidator, ValidToken};
+
+use super::jaas::LoginModule;
+use crate::Properties;
 
 /// Parses a client's first message into the authorization id, which may be empty, and the bearer token. Like Kafka's
 /// validator, it ignores extensions.
@@ -16,6 +21,12 @@ pub fn parse_initial_response(message: &[u8]) -> Option<(String, &str)> {
     let auth = pairs.strip_suffix("\x01\x01")?.split('\x01').find_map(|pair| pair.strip_prefix("auth="))?;
     let (_, token) = auth.split_once(' ').filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"))?;
     Some((authorization_id.replace("=2C", ",").replace("=3D", "="), token.trim_start()))
+}
+
+/// Returns the settings on which the requests to a provider depend, secrets included.
+fn settings(properties: &Properties, module: &LoginModule) -> String {
+    let is_used = |key: &str| ["sasl.oauthbearer.", "sasl.login.", "https."].iter().any(|start| key.starts_with(start));
+    format!("{:?} {:?}", Vec::from_iter(properties.iter().filter(|(key, _)| is_used(key))), module.options)
 }
 
 /// Shortens another program's text and removes control characters, for use in an error.

@@ -6,7 +6,7 @@ use crate::key::keys;
 
 const BUILT_IN: &str = "The behavior of Kafka's own classes is built in. Other classes are refused.";
 const NO_ASSERTIONS: &str = "A node requests its own token with a client secret, or reads it from a file.";
-const ON_DEMAND: &str = "A node refreshes its ticket or token when it logs in to another node.";
+const HALFWAY: &str = "A node renews its ticket or token halfway through its lifetime.";
 const SERVER_HANDLERS: &[&str] = &[
     "",
     "org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler",
@@ -62,27 +62,29 @@ keys! { pub(super) KEYS:
         "Users in Kafka's JAAS format. Define PLAIN users with `PlainLoginModule required \
          user_ada=\"password\";` and an initial SCRAM user with `ScramLoginModule required username=\"admin\" \
          password=\"password\";`. Create further SCRAM users with goatq user.";
-    "sasl.kerberos.kinit.cmd" Text Some("/usr/bin/kinit"), Medium Cluster Any, Inert ON_DEMAND;
-    "sasl.kerberos.min.time.before.relogin" Long Some("60000"), Medium Cluster Any, Inert ON_DEMAND;
+    "sasl.kerberos.kinit.cmd" Text Some("/usr/bin/kinit"), Medium Cluster Any, Inert HALFWAY;
+    "sasl.kerberos.min.time.before.relogin" Long Some("60000"), Medium Cluster Any, Inert HALFWAY;
     "sasl.kerberos.principal.to.local.rules" List Some("DEFAULT"), Medium ReadOnly Any, Honoured
         "Rules that map a Kerberos principal to a user name. DEFAULT takes the first component of a principal in \
          the default realm.";
     "sasl.kerberos.service.name" Text None, Medium ReadOnly Any, Honoured
         "The Kerberos service name of other nodes; kafka if unset.";
-    "sasl.kerberos.ticket.renew.jitter" Double Some("0.05"), Medium Cluster Any, Inert ON_DEMAND;
-    "sasl.kerberos.ticket.renew.window.factor" Double Some("0.8"), Medium Cluster Any, Inert ON_DEMAND;
+    "sasl.kerberos.ticket.renew.jitter" Double Some("0.05"), Medium Cluster Any, Inert HALFWAY;
+    "sasl.kerberos.ticket.renew.window.factor" Double Some("0.8"), Medium Cluster Any, Inert HALFWAY;
     "sasl.login.callback.handler.class" Class None, Medium ReadOnly OneOf(LOGIN_HANDLERS), Inert BUILT_IN;
     "sasl.login.class" Class None, Medium ReadOnly Any, Refused NO_JAVA;
     "sasl.login.connect.timeout.ms" Int None, Low ReadOnly Any, Honoured
         "Timeout for connecting to the identity provider; 4000 if unset.";
     "sasl.login.read.timeout.ms" Int None, Low ReadOnly Any, Honoured
         "Timeout for the identity provider's response; 4000 if unset.";
-    "sasl.login.refresh.buffer.seconds" Short Some("300"), Medium Cluster Any, Inert ON_DEMAND;
-    "sasl.login.refresh.min.period.seconds" Short Some("60"), Medium Cluster Any, Inert ON_DEMAND;
-    "sasl.login.refresh.window.factor" Double Some("0.8"), Medium Cluster Any, Inert ON_DEMAND;
-    "sasl.login.refresh.window.jitter" Double Some("0.05"), Medium Cluster Any, Inert ON_DEMAND;
-    "sasl.login.retry.backoff.max.ms" Long Some("10000"), Low ReadOnly Any, Inert ON_DEMAND;
-    "sasl.login.retry.backoff.ms" Long Some("100"), Low ReadOnly Any, Inert ON_DEMAND;
+    "sasl.login.refresh.buffer.seconds" Short Some("300"), Medium Cluster Any, Inert HALFWAY;
+    "sasl.login.refresh.min.period.seconds" Short Some("60"), Medium Cluster Any, Inert HALFWAY;
+    "sasl.login.refresh.window.factor" Double Some("0.8"), Medium Cluster Any, Inert HALFWAY;
+    "sasl.login.refresh.window.jitter" Double Some("0.05"), Medium Cluster Any, Inert HALFWAY;
+    "sasl.login.retry.backoff.max.ms" Long Some("10000"), Low ReadOnly Any, Honoured
+        "The limit to which the time between failed token requests doubles, and how long a login waits for them.";
+    "sasl.login.retry.backoff.ms" Long Some("100"), Low ReadOnly Any, Honoured
+        "The time before a failed token request is first repeated.";
     "sasl.mechanism.controller.protocol" Text Some("GSSAPI"), High ReadOnly Any, Honoured
         "SASL mechanism for connections to controllers. If unset and GSSAPI is not enabled, the first enabled one.";
     "sasl.mechanism.inter.broker.protocol" Text Some("GSSAPI"), Medium ReadOnly Any, Honoured

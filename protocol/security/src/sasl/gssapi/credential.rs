@@ -1,12 +1,27 @@
 //! Kerberos credentials from a named keytab or ticket cache. `libgssapi` reads only the process-wide defaults.
 
 use std::ffi::{CStr, CString};
+use std::fmt::Display;
 use std::ptr::null_mut;
 
 use libgssapi::credential::Cred;
 use libgssapi::error::{Error, MajorFlags};
 use libgssapi::oid::GSS_MECH_KRB5;
 use libgssapi_sys as sys;
+
+use crate::sasl::SaslError;
+
+pub(super) type Store = Vec<(&'static CStr, CString)>;
+
+pub(super) fn rejected(reason: impl Display) -> SaslError {
+    SaslError::Rejected(format!("Kerberos authentication failed: {reason}"))
+}
+
+pub(super) fn store(options: &[(&'static CStr, Option<&str>)]) -> Result<Store, SaslError> {
+    let set = options.iter().filter_map(|(key, value)| Some((*key, (*value)?.trim_start_matches("file:"))));
+    let converted: Result<_, _> = set.map(|(key, value)| CString::new(value).map(|value| (key, value))).collect();
+    converted.map_err(|_| SaslError::Config("a Kerberos setting contains a NUL character".to_owned()))
+}
 
 /// Acquires the credential of `principal`, or the default one. `usage` is `GSS_C_ACCEPT` or `GSS_C_INITIATE`, and
 /// `store` has the options of MIT's credential store extension. May contact the KDC.

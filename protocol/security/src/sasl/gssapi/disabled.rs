@@ -38,6 +38,10 @@ impl Initiator {
         Err(not_built())
     }
 
+    pub(in crate::sasl) async fn prepare(&self, _: &str) -> Result<(), SaslError> {
+        match *self {}
+    }
+
     pub(in crate::sasl) fn start(&self, _: &str) -> Result<InitiatorExchange, SaslError> {
         match *self {}
     }

@@ -1,43 +1,26 @@
 //! Both sides of the exchange: they establish a Kerberos context, then agree to use no security layer.
-//!
-//! Each exchange acquires its credential anew, so a replaced keytab or a renewed ticket needs no restart.
 
-use std::ffi::{CStr, CString};
-use std::fmt::Display;
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
 
 use libgssapi::context::{ClientCtx, CtxFlags, SecurityContext, ServerCtx};
 use libgssapi::name::Name;
-use libgssapi::oid::{GSS_MECH_KRB5, GSS_NT_HOSTBASED_SERVICE, GSS_NT_KRB5_PRINCIPAL};
+use libgssapi::oid::{GSS_MECH_KRB5, GSS_NT_KRB5_PRINCIPAL};
 use libgssapi_sys::{GSS_C_ACCEPT, GSS_C_INITIATE};
+use parking_lot::Mutex;
 
-use super::credential::acquire;
+use super::credential::{Store, acquire, rejected, store};
+use super::keytab::{Keytab, KeytabName};
+use super::ticket::{self, Client, Ticket};
 use super::{Accepted, ShortNameRules};
 use crate::Properties;
 use crate::sasl::jaas::{LoginModule, system_property};
+use crate::sasl::renewal::Renewed;
 use crate::sasl::{SaslError, read_text, setting};
 
 /// The offer and the choice of no security layer, with a buffer size of zero.
 const NO_SECURITY_LAYER: [u8; 4] = [1, 0, 0, 0];
-
-type Store = Vec<(&'static CStr, CString)>;
-
-fn rejected(reason: impl Display) -> SaslError {
-    SaslError::Rejected(format!("Kerberos authentication failed: {reason}"))
-}
-
-fn store(options: &[(&'static CStr, Option<&str>)]) -> Result<Store, SaslError> {
-    let set = options.iter().filter_map(|(key, value)| Some((*key, (*value)?.trim_start_matches("file:"))));
-    let converted: Result<_, _> = set.map(|(key, value)| CString::new(value).map(|value| (key, value))).collect();
-    converted.map_err(|_| SaslError::Config("a Kerberos setting contains a NUL character".to_owned()))
-}
-
-/// Checks that the keytab has a key for the principal. Does not contact the KDC.
-fn check_keytab(principal: Option<&str>, keytab: Option<&str>) -> Result<Store, SaslError> {
-    let store = store(&[(c"keytab", keytab)])?;
-    let keytab = keytab.unwrap_or("of KRB5_KTNAME");
-    let invalid = |error| SaslError::Config(format!("cannot use the keytab {keytab}: {error}"));
-    acquire(principal, GSS_C_ACCEPT, &store).map(|_| store).map_err(invalid)
-}
 
 /// Returns `default_realm` of Java's `krb5.conf` if `KAFKA_OPTS` names one, and otherwise that of the library's.
 fn default_realm() -> Option<String> {
@@ -55,12 +38,17 @@ fn realm_of(principal: &str) -> Option<String> {
 }
 
 /// A broker's Kerberos identity.
-#[derive(Debug)]
 pub struct Acceptor {
     /// `None` accepts tickets for any principal in the keytab.
     principal: Option<String>,
-    store: Store,
+    keytab: Keytab,
     rules: ShortNameRules,
+}
+
+impl fmt::Debug for Acceptor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Acceptor").field("principal", &self.principal).finish_non_exhaustive()
+    }
 }
 
 /// The broker's side of one exchange.
@@ -68,6 +56,8 @@ pub struct Acceptor {
 pub struct AcceptorExchange {
     context: ServerCtx,
     has_offered: bool,
+    /// The context refers to it.
+    _keytab: KeytabName,
 }
 
 impl Acceptor {
@@ -82,21 +72,24 @@ impl Acceptor {
         let rules = setting(properties, "sasl.kerberos.principal.to.local.rules").unwrap_or("DEFAULT");
         Ok(Self {
             principal: principal.map(str::to_owned),
-            store: check_keytab(principal, module.option("keyTab"))?,
+            keytab: Keytab::new(principal, module.option("keyTab"))?,
             rules: ShortNameRules::new(rules, &realm)?,
         })
     }
 
-    /// Processes a client's token. `exchange` is `None` for the first. Blocks on files, but never on the KDC.
+    /// Processes a client's token. `exchange` is `None` for the first. Uses the replay cache, but never the KDC.
     ///
     /// # Errors
     /// The token is invalid, or no rule maps the client's principal.
     pub fn step(&self, exchange: &mut Option<AcceptorExchange>, token: &[u8]) -> Result<Accepted, SaslError> {
-        let AcceptorExchange { context, has_offered } = match exchange {
+        let AcceptorExchange { context, has_offered, .. } = match exchange {
             Some(exchange) => exchange,
             None => {
-                let credential = acquire(self.principal.as_deref(), GSS_C_ACCEPT, &self.store).map_err(rejected)?;
-                exchange.insert(AcceptorExchange { context: ServerCtx::new(Some(credential)), has_offered: false })
+                let keytab = self.keytab.current()?;
+                let store = store(&[(c"keytab", keytab.name.as_deref())])?;
+                let credential = acquire(self.principal.as_deref(), GSS_C_ACCEPT, &store).map_err(rejected)?;
+                let context = ServerCtx::new(Some(credential));
+                exchange.insert(AcceptorExchange { context, has_offered: false, _keytab: keytab })
             }
         };
         if !context.is_complete()
@@ -119,9 +112,15 @@ impl Acceptor {
 }
 
 pub(in crate::sasl) struct Initiator {
-    principal: Option<String>,
     service: String,
-    store: Store,
+    tickets: Tickets,
+}
+
+enum Tickets {
+    /// In a cache that another program renews, such as `kinit`.
+    Cached { principal: Option<String>, store: Store },
+    /// From a keytab, by their target.
+    Own { client: Arc<Client>, by_target: Mutex<BTreeMap<String, Arc<Renewed<Ticket>>>> },
 }
 
 pub(in crate::sasl) struct InitiatorExchange {
@@ -134,26 +133,58 @@ impl Initiator {
         let value = |option, key| module.option(option).or(setting(properties, key));
         let principal = value("principal", "sasl.kerberos.principal");
         let service = value("serviceName", "sasl.kerberos.service.name").unwrap_or("kafka").to_owned();
-        let store = match value("keyTab", "sasl.kerberos.keytab") {
-            Some(keytab) => {
-                check_keytab(principal, Some(keytab))?;
-                // The library obtains and refreshes tickets. A private cache leaves the user's untouched.
-                let cache = format!("MEMORY:{}:{keytab}", principal.unwrap_or_default());
-                store(&[(c"client_keytab", Some(keytab)), (c"ccache", Some(&cache))])?
+        let tickets = match value("keyTab", "sasl.kerberos.keytab") {
+            Some(name) => {
+                let keytab = Keytab::new(principal, Some(name))?;
+                let client = Client { principal: principal.map(str::to_owned), keytab_name: name.to_owned(), keytab };
+                Tickets::Own { client: Arc::new(client), by_target: Mutex::default() }
             }
-            None => store(&[(c"ccache", module.option("ticketCache"))])?,
+            None => {
+                let store = store(&[(c"ccache", module.option("ticketCache"))])?;
+                Tickets::Cached { principal: principal.map(str::to_owned), store }
+            }
         };
-        Ok(Self { principal: principal.map(str::to_owned), service, store })
+        Ok(Self { service, tickets })
+    }
+
+    fn target(&self, host: &str) -> String {
+        format!("{}@{host}", self.service)
+    }
+
+    /// Waits until there is a valid ticket for `host`, if this client obtains its own.
+    pub(in crate::sasl) async fn prepare(&self, host: &str) -> Result<(), SaslError> {
+        let Tickets::Own { client, by_target } = &self.tickets else { return Ok(()) };
+        let ticket = ticket_for(client, &mut by_target.lock(), &self.target(host))?;
+        ticket.obtain(Ticket::credential).await.map(drop)
     }
 
     pub(in crate::sasl) fn start(&self, host: &str) -> Result<InitiatorExchange, SaslError> {
-        let credential = acquire(self.principal.as_deref(), GSS_C_INITIATE, &self.store).map_err(rejected)?;
-        let target = format!("{}@{host}", self.service);
-        let target = Name::new(target.as_bytes(), Some(GSS_NT_HOSTBASED_SERVICE)).map_err(rejected)?;
-        let flags = CtxFlags::GSS_C_MUTUAL_FLAG | CtxFlags::GSS_C_INTEG_FLAG;
-        let context = ClientCtx::new(Some(credential), target, flags, Some(GSS_MECH_KRB5));
+        let target = self.target(host);
+        let credential = match &self.tickets {
+            Tickets::Cached { principal, store } => {
+                acquire(principal.as_deref(), GSS_C_INITIATE, store).map_err(rejected)?
+            }
+            Tickets::Own { client, by_target } => {
+                let ticket = ticket_for(client, &mut by_target.lock(), &target)?;
+                ticket.obtain_blocking(Ticket::credential)?
+            }
+        };
+        let context = ticket::context(credential, &target, CtxFlags::GSS_C_MUTUAL_FLAG | CtxFlags::GSS_C_INTEG_FLAG)?;
         Ok(InitiatorExchange { context, has_chosen: false })
     }
+}
+
+fn ticket_for(
+    client: &Arc<Client>,
+    by_target: &mut BTreeMap<String, Arc<Renewed<Ticket>>>,
+    target: &str,
+) -> Result<Arc<Renewed<Ticket>>, SaslError> {
+    if let Some(ticket) = by_target.get(target) {
+        return Ok(ticket.clone());
+    }
+    let ticket = Arc::new(Ticket::renewed(client.clone(), target)?);
+    by_target.insert(target.to_owned(), ticket.clone());
+    Ok(ticket)
 }
 
 impl InitiatorExchange {

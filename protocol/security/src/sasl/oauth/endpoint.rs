@@ -1,19 +1,22 @@
 //! A JWKS or token endpoint: an HTTP URL or a file.
 
 mod routes;
+mod stores;
 
 use std::error::Error;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderValue, LOCATION};
 use reqwest::{RequestBuilder, StatusCode};
 
 use self::routes::Routes;
+use self::stores::Stores;
 use super::excerpt;
 use crate::Properties;
 use crate::sasl::jaas::LoginModule;
+use crate::sasl::renewal::Timing;
 use crate::sasl::{MAX_DOCUMENT_BYTES, SaslError, parsed, read_text, setting};
-use crate::tls::{https_config, trusted_certificates};
 
 /// The default for connecting and for reading. Together they fit into a connection's ten seconds to authenticate.
 const TIMEOUT_MS: u32 = 4_000;
@@ -21,7 +24,20 @@ const MAX_REDIRECTS: usize = 10;
 
 pub(super) enum Endpoint {
     File(String),
-    Http { key: &'static str, url: String, routes: Box<Routes>, timeout: Duration },
+    Http(Server),
+}
+
+pub(super) struct Server {
+    /// The setting that holds the URL.
+    key: &'static str,
+    url: String,
+    is_https: bool,
+    stores: Stores,
+    connect_timeout: Duration,
+    /// For the whole request.
+    timeout: Duration,
+    /// Whether the last request succeeded through the proxy. The next then does not wait for a direct connection.
+    prefers_proxy: AtomicBool,
 }
 
 impl Endpoint {
@@ -42,29 +58,52 @@ impl Endpoint {
         } else if let Some(pem) = setting(properties, "https.ca.pem") {
             ssl.insert("ssl.ca.pem".to_owned(), pem.to_owned());
         }
-        let invalid = |error: &dyn Error| SaslError::Config(format!("{key}: {error}"));
-        let tls = match trusted_certificates(&ssl).and_then(|trusted| https_config(&ssl, trusted)) {
-            // Only a redirect would need these settings.
-            Err(_) if !is_https => https_config(&Properties::new(), Vec::new()),
-            tls => tls,
-        };
-        let tls = tls.map_err(|error| invalid(&error))?;
         let timeout = |key| parsed(properties, key, TIMEOUT_MS).map(|ms| Duration::from_millis(ms.into()));
-        let (connect, read) = (timeout("sasl.login.connect.timeout.ms")?, timeout("sasl.login.read.timeout.ms")?);
-        let routes = Routes::new(tls, is_https, connect).map_err(|error| invalid(&error))?;
-        Ok(Self::Http { key, url: url.to_owned(), routes: Box::new(routes), timeout: connect + read })
+        let connect_timeout = timeout("sasl.login.connect.timeout.ms")?;
+        Ok(Self::Http(Server {
+            key,
+            url: url.to_owned(),
+            is_https,
+            stores: Stores::new(key, ssl, is_https)?,
+            connect_timeout,
+            timeout: connect_timeout + timeout("sasl.login.read.timeout.ms")?,
+            prefers_proxy: AtomicBool::new(false),
+        }))
     }
 
     pub(super) fn is_file(&self) -> bool {
         matches!(self, Self::File(_))
     }
 
+    /// Returns the path or the host. The rest of a URL may hold a secret.
+    pub(super) fn location(&self) -> String {
+        match self {
+            Self::File(path) => path.clone(),
+            Self::Http(Server { key, url, .. }) => {
+                let host = reqwest::Url::parse(url).ok().and_then(|url| url.host_str().map(str::to_owned));
+                host.unwrap_or_else(|| (*key).to_owned())
+            }
+        }
+    }
+
+    /// Reads the settings `PREFIX.retry.backoff.ms` and `PREFIX.retry.backoff.max.ms`.
+    pub(super) fn timing(&self, properties: &Properties, prefix: &str) -> Result<Timing, SaslError> {
+        let Self::Http(server) = self else { return Ok(Timing::FILE) };
+        let min_ms = parsed(properties, &format!("{prefix}.retry.backoff.ms"), 100)?;
+        let max_ms = parsed(properties, &format!("{prefix}.retry.backoff.max.ms"), 10_000)?;
+        // The request's own timeout comes first.
+        Ok(Timing::of_server(min_ms, max_ms, server.timeout + Duration::from_secs(1)))
+    }
+
     /// Returns the file or the response body. The request is a GET, or a POST of `form`. Blocks.
     pub(super) fn read(&self, form: Option<&Form>) -> Result<String, SaslError> {
-        let (key, url, routes, timeout) = match self {
+        let server = match self {
             Self::File(path) => return read_text(path),
-            Self::Http { key, url, routes, timeout } => (key, url, routes, *timeout),
+            Self::Http(server) => server,
         };
+        let Server { key, url, timeout, .. } = server;
+        let routes = Routes::new(server.stores.current()?, server);
+        let routes = routes.map_err(|error| SaslError::Config(format!("{key}: {error}")))?;
         let client = routes.direct();
         let request = match form {
             Some(form) => {
@@ -76,7 +115,7 @@ impl Endpoint {
             }
             None => client.get(url),
         };
-        let (status, body) = send_blocking(routes, request, timeout)
+        let (status, body) = send_blocking(&routes, request, *timeout)
             .map_err(|error| SaslError::Unavailable(format!("the request to {key} failed: {}", describe(&*error))))?;
         if status.is_success() {
             return Ok(body);
@@ -99,23 +138,18 @@ fn describe(error: &(dyn Error + 'static)) -> String {
     Vec::from_iter(causes.map(ToString::to_string)).join(": ")
 }
 
-/// Sends a request from a new thread, because the caller's thread may already run a runtime.
-fn send_blocking(routes: &Routes, request: RequestBuilder, timeout: Duration) -> Response {
-    std::thread::scope(|scope| {
-        let thread = std::thread::Builder::new().name("oauth".into()).spawn_scoped(scope, || {
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-            let response = runtime.block_on(async { tokio::time::timeout(timeout, send(routes, request)).await });
-            // A DNS lookup that hangs must not extend the timeout.
-            runtime.shutdown_background();
-            response.map_err(|_| format!("timeout after {} ms", timeout.as_millis()))?
-        })?;
-        thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
-    })
+/// Sends a request from a thread that runs no runtime.
+fn send_blocking(routes: &Routes<'_>, request: RequestBuilder, timeout: Duration) -> Response {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let response = runtime.block_on(async { tokio::time::timeout(timeout, send(routes, request)).await });
+    // A DNS lookup that hangs must not extend the timeout.
+    runtime.shutdown_background();
+    response.map_err(|_| format!("timeout after {} ms", timeout.as_millis()))?
 }
 
 /// Follows redirects with plain GET requests, so that credentials reach only the configured URL. Errors leave out the
 /// URL, which may hold a secret.
-async fn send(routes: &Routes, request: RequestBuilder) -> Response {
+async fn send(routes: &Routes<'_>, request: RequestBuilder) -> Response {
     let (client, request) = request.build_split();
     let mut request = request.map_err(reqwest::Error::without_url)?;
     for _ in 0..=MAX_REDIRECTS {

@@ -1,112 +1,102 @@
-//! The identity provider's public keys, and when to fetch them again.
+//! The identity provider's public keys. They are fetched in the background, and stay until a key set omits them.
+
+mod jwk;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey, Header};
 use parking_lot::Mutex;
 use serde_json::Value;
 
+use self::jwk::PublicKey;
 use super::endpoint::Endpoint;
 use crate::Properties;
 use crate::sasl::jaas::LoginModule;
+use crate::sasl::renewal::{Credential, Description, FILE_INTERVAL, Renewed, Source, Wait};
 use crate::sasl::{SaslError, parsed};
 
 const URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
-/// How long keys from a file are used before the file is read again.
-const FILE_REFRESH_MS: u64 = 1_000;
-/// How long a login with an unknown key waits for a fetch that another login started.
-const FETCH_WAIT: Duration = Duration::from_secs(2);
-
-pub(super) struct PublicKey {
-    id: Option<String>,
-    algorithm: Option<Algorithm>,
-    pub(super) key: DecodingKey,
-}
-
-impl PublicKey {
-    /// Returns `None` for an encryption key, a symmetric key or an unknown type.
-    fn parse(json: &Value) -> Option<Self> {
-        let key = DecodingKey::from_jwk(&serde_json::from_value(json.clone()).ok()?).ok()?;
-        let algorithm = json["alg"].as_str().map(str::parse).transpose().ok()?;
-        let is_usable = key.family() != AlgorithmFamily::Hmac && json["use"].as_str().is_none_or(|uses| uses == "sig");
-        is_usable.then(|| Self { id: json["kid"].as_str().map(str::to_owned), algorithm, key })
-    }
-
-    pub(super) fn matches(&self, header: &Header) -> bool {
-        (header.kid.is_none() || header.kid == self.id)
-            && self.key.family() == header.alg.family()
-            && self.algorithm.is_none_or(|algorithm| algorithm == header.alg)
-    }
-}
+const MIN_REFRESH_MS: u64 = 100;
+/// How many unknown key ids in [`MISSING_ID_MS`] get a fetch in spite of the backoff.
+const MAX_MISSING_IDS: usize = 16;
+const MISSING_ID_MS: u64 = 60_000;
 
 pub(super) struct KeySet {
-    endpoint: Endpoint,
-    refresh_ms: u64,
-    min_backoff_ms: u64,
-    max_backoff_ms: u64,
-    keys: Mutex<Arc<[PublicKey]>>,
-    /// Locked during a fetch.
-    schedule: Mutex<Schedule>,
+    renewed: Renewed<Provider>,
+    min_backoff: Duration,
+    /// The key ids that have recently caused a fetch, and when.
+    missing_ids: Mutex<Vec<(Option<String>, i64)>>,
 }
 
-#[derive(Default)]
-struct Schedule {
-    attempted_ms: i64,
-    succeeded_ms: i64,
-    /// The minimum time between attempts, so that invalid tokens cannot flood the provider. It doubles while they
-    /// follow each other closely.
-    backoff_ms: u64,
+struct Provider {
+    endpoint: Endpoint,
+    interval: Duration,
+    keys: Mutex<Arc<[PublicKey]>>,
+}
+
+impl Source for Provider {
+    fn renew(&self) -> Result<Duration, SaslError> {
+        let malformed = || SaslError::Config(format!("{URL} does not name a JSON Web Key Set"));
+        let document: Value = serde_json::from_str(&self.endpoint.read(None)?).unwrap_or_default();
+        let entries = document["keys"].as_array().ok_or_else(malformed)?;
+        let keys: Arc<[_]> = entries.iter().filter_map(PublicKey::parse).collect();
+        if keys.is_empty() && !entries.iter().all(jwk::is_well_formed) {
+            return Err(malformed());
+        }
+        *self.keys.lock() = keys.clone();
+        if keys.is_empty() {
+            return Err(SaslError::Config(format!("the key set of {URL} has no RSA, EC or Ed25519 signing key")));
+        }
+        Ok(self.interval)
+    }
 }
 
 impl KeySet {
     pub(super) fn new(properties: &Properties, module: &LoginModule) -> Result<Self, SaslError> {
         let endpoint = Endpoint::new(properties, URL, module)?;
-        let limit = if endpoint.is_file() { FILE_REFRESH_MS } else { u64::MAX };
-        let ms = |key: &str, default: u64| parsed(properties, key, default).map(|ms| ms.min(limit));
-        Ok(Self {
-            endpoint,
-            refresh_ms: ms("sasl.oauthbearer.jwks.endpoint.refresh.ms", 3_600_000)?,
-            min_backoff_ms: ms("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms", 100)?,
-            max_backoff_ms: ms("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms", 10_000)?,
-            keys: Mutex::default(),
-            schedule: Mutex::default(),
-        })
+        let refresh_ms: u64 = parsed(properties, "sasl.oauthbearer.jwks.endpoint.refresh.ms", 3_600_000)?;
+        let mut interval = Duration::from_millis(refresh_ms.max(MIN_REFRESH_MS));
+        if endpoint.is_file() {
+            interval = interval.min(FILE_INTERVAL);
+        }
+        let timing = endpoint.timing(properties, "sasl.oauthbearer.jwks.endpoint")?;
+        let description = Description {
+            credential: Credential::KeySet,
+            name: format!("the key set from {}", endpoint.location()),
+            settings: super::settings(properties, module),
+            timing,
+        };
+        let renewed = Renewed::new(description, Provider { endpoint, interval, keys: Mutex::default() })?;
+        Ok(Self { renewed, min_backoff: timing.min_backoff, missing_ids: Mutex::default() })
     }
 
-    /// Replaces the keys and returns their number. On an error the previous keys stay.
-    fn fetch(&self) -> Result<usize, SaslError> {
-        let document: Value = serde_json::from_str(&self.endpoint.read(None)?).unwrap_or_default();
-        let keys = document["keys"].as_array();
-        let keys = keys.ok_or_else(|| SaslError::Config(format!("{URL} does not name a JSON Web Key Set")))?;
-        let keys: Arc<[_]> = keys.iter().filter_map(PublicKey::parse).collect();
-        *self.keys.lock() = keys.clone();
-        Ok(keys.len())
-    }
-
+    /// Fetches the keys. Blocks.
     pub(super) fn load(&self) -> Result<(), SaslError> {
-        match self.fetch()? {
-            0 => Err(SaslError::Config(format!("the key set of {URL} has no RSA, EC or Ed25519 signing key"))),
-            _ => Ok(()),
-        }
+        self.renewed.renew()
     }
 
-    /// Returns the keys. Fetches them first if they are old or a token's key `is_missing`, subject to the backoff.
-    pub(super) fn current(&self, now_ms: i64, is_missing: bool) -> Arc<[PublicKey]> {
-        let schedule = if is_missing { self.schedule.try_lock_for(FETCH_WAIT) } else { self.schedule.try_lock() };
-        if let Some(mut schedule) = schedule
-            && (is_missing || now_ms.abs_diff(schedule.succeeded_ms) >= self.refresh_ms)
-            && now_ms.abs_diff(schedule.attempted_ms) >= schedule.backoff_ms
-        {
-            let was_quiet = now_ms.abs_diff(schedule.attempted_ms) / 2 > self.max_backoff_ms;
-            let doubled = if was_quiet { 0 } else { schedule.backoff_ms.saturating_mul(2) };
-            schedule.backoff_ms = doubled.max(self.min_backoff_ms).min(self.max_backoff_ms);
-            schedule.attempted_ms = now_ms;
-            match self.fetch() {
-                Ok(_) => schedule.succeeded_ms = now_ms,
-                Err(error) => tracing::warn!(%error, "failed to refresh the JWKS; keeping the previous keys"),
-            }
+    /// Begins to fetch the keys. Waits only for a file, to report one that is wrong.
+    pub(super) fn start(&self) -> Result<(), SaslError> {
+        if self.renewed.source.endpoint.is_file() {
+            return self.renewed.load();
         }
-        self.keys.lock().clone()
+        self.renewed.request_in(Duration::ZERO);
+        Ok(())
+    }
+
+    pub(super) fn current(&self) -> Arc<[PublicKey]> {
+        self.renewed.source.keys.lock().clone()
+    }
+
+    /// Asks for a fetch, because no key has signed a token with this key id. The first login with an id passes the
+    /// backoff, so that clients with a retired key cannot keep out a new one.
+    pub(super) fn look_for(&self, id: Option<String>, now_ms: i64) -> Wait {
+        let mut missing = self.missing_ids.lock();
+        missing.retain(|(_, time_ms)| now_ms.abs_diff(*time_ms) < MISSING_ID_MS);
+        if missing.len() >= MAX_MISSING_IDS || missing.iter().any(|(other, _)| *other == id) {
+            return self.renewed.request();
+        }
+        missing.push((id, now_ms));
+        self.renewed.hurry(self.min_backoff)
     }
 }

@@ -58,6 +58,8 @@ fn every_claim_is_checked() {
         ("exp", None, "has no exp"),
         ("nbf", Some(json!(1_030)), "ada"),
         ("nbf", Some(json!(1_031)), "not valid yet"),
+        ("nbf", Some(json!(null)), "ada"),
+        ("nbf", Some(json!("soon")), "not valid yet"),
         ("sub", Some(json!(" ")), "has no sub"),
     ] {
         let mut claims = claims();
@@ -87,15 +89,21 @@ fn only_published_public_keys_sign_tokens() {
 #[test]
 fn keys_rotate_and_outlast_a_broken_endpoint() {
     let (validator, file) = validator();
-    let accepts = |id, after_ms| validator.validate(&signed(id, &claims()), NOW_MS + after_ms).is_ok();
-    assert!(accepts(1, 0));
+    let accepts = |id| validator.validate(&signed(id, &claims()), NOW_MS).is_ok();
+    assert!(accepts(1));
     publish(&file, &[1, 2]);
-    assert!(!accepts(2, 99), "fetched during the backoff");
-    assert!(accepts(2, 100));
+    assert!(accepts(2), "a new key works at its first login");
     publish(&file, &[2]);
-    assert!(!accepts(1, 1_100));
-    std::fs::write(&file, "<html>").unwrap();
-    assert!(accepts(2, 10_000));
+    while accepts(1) {
+        std::thread::yield_now();
+    }
+    for nonsense in ["<html>", "{}", r#"{"keys": [7]}"#, r#"{"keys": [{"kty": "RSA", "n": "<", "e": ">"}]}"#] {
+        std::fs::write(&file, nonsense).unwrap();
+        assert!(validator.load_keys().is_err() && accepts(2), "{nonsense}");
+    }
+    publish(&file, &[]);
+    assert!(validator.load_keys().unwrap_err().to_string().contains("has no RSA"));
+    assert!(validator.validate_with_held_keys(&signed(2, &claims()), NOW_MS).is_err());
 }
 
 proptest! {

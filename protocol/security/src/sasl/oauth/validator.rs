@@ -2,13 +2,14 @@
 
 use std::fmt;
 
-use jsonwebtoken::Validation;
+use jsonwebtoken::{Header, Validation};
 use serde_json::Value;
 
 use super::excerpt;
 use super::keys::KeySet;
 use crate::Properties;
 use crate::sasl::jaas::LoginModule;
+use crate::sasl::renewal::Wait;
 use crate::sasl::{SaslError, parsed, setting};
 
 /// Maximum length of a token.
@@ -21,6 +22,25 @@ pub struct ValidToken {
     pub subject: String,
     /// The `exp` claim, plus the allowed clock skew if it has already passed.
     pub expiry_ms: i64,
+}
+
+/// Why a token is not valid with the keys that a validator holds.
+#[doc(hidden)]
+#[derive(Debug)]
+pub enum InvalidToken {
+    /// No key has signed the token, whose header has this key id. The provider may have a new one.
+    UnknownKey(Option<String>),
+    /// Another check fails.
+    Rejected(SaslError),
+}
+
+impl From<InvalidToken> for SaslError {
+    fn from(error: InvalidToken) -> Self {
+        match error {
+            InvalidToken::UnknownKey(_) => rejected("is not signed by a key in the JWKS"),
+            InvalidToken::Rejected(error) => error,
+        }
+    }
 }
 
 /// Checks bearer tokens for one listener.
@@ -64,7 +84,7 @@ impl TokenValidator {
         })
     }
 
-    /// Fetches the keys. Blocks.
+    /// Fetches the keys, which are then kept current in the background. Blocks.
     ///
     /// # Errors
     /// The endpoint is unavailable or has no usable key.
@@ -72,19 +92,49 @@ impl TokenValidator {
         self.keys.load()
     }
 
-    /// Validates a token. Blocks when it has to fetch keys.
+    /// Like [`Self::load_keys`], but waits only for a file, and fails only if that is wrong.
+    #[doc(hidden)]
+    pub fn start_fetching_keys(&self) -> Result<(), SaslError> {
+        self.keys.start()
+    }
+
+    /// Asks for a fetch after [`InvalidToken::UnknownKey`].
+    #[doc(hidden)]
+    pub fn look_for_key(&self, id: Option<String>, now_ms: i64) -> Wait {
+        self.keys.look_for(id, now_ms)
+    }
+
+    /// Validates a token. If its key is unknown, blocks while the keys are fetched.
     ///
     /// # Errors
     /// Names the check that the token fails.
     pub fn validate(&self, token: &str, now_ms: i64) -> Result<ValidToken, SaslError> {
-        let claims = self.signed_claims(token, now_ms)?;
+        let mut fetch = None;
+        loop {
+            let result = self.validate_with_held_keys(token, now_ms);
+            let Err(InvalidToken::UnknownKey(id)) = &result else { return Ok(result?) };
+            if !fetch.get_or_insert_with(|| self.look_for_key(id.clone(), now_ms)).next_blocking() {
+                return Ok(result?);
+            }
+        }
+    }
+
+    /// Like [`Self::validate`], but never waits.
+    #[doc(hidden)]
+    pub fn validate_with_held_keys(&self, token: &str, now_ms: i64) -> Result<ValidToken, InvalidToken> {
+        let header = header(token).map_err(InvalidToken::Rejected)?;
+        let Some(claims) = self.signed_claims(token, &header) else { return Err(InvalidToken::UnknownKey(header.kid)) };
+        self.check_claims(&claims, now_ms).map_err(InvalidToken::Rejected)
+    }
+
+    fn check_claims(&self, claims: &Value, now_ms: i64) -> Result<ValidToken, SaslError> {
         let time_ms = |claim: &Value| claim.as_f64().map(|seconds| (seconds * 1000.0) as i64);
         let expiry_ms = time_ms(&claims["exp"]).ok_or_else(|| rejected("has no exp claim"))?;
         if expiry_ms.saturating_add(self.skew_ms) <= now_ms {
             return Err(rejected("has expired"));
         }
         let latest_start = now_ms.saturating_add(self.skew_ms);
-        if claims.get("nbf").is_some_and(|start| time_ms(start).is_none_or(|start| start > latest_start)) {
+        if !claims["nbf"].is_null() && time_ms(&claims["nbf"]).is_none_or(|start| start > latest_start) {
             return Err(rejected("is not valid yet"));
         }
         let unexpected = |name: &str, claim: &Value| {
@@ -104,22 +154,21 @@ impl TokenValidator {
         Ok(ValidToken { subject: subject.to_owned(), expiry_ms })
     }
 
-    fn signed_claims(&self, token: &str, now_ms: i64) -> Result<Value, SaslError> {
-        if token.len() > MAX_TOKEN_BYTES {
-            return Err(rejected(format!("has {} bytes; the limit is {MAX_TOKEN_BYTES}", token.len())));
-        }
-        let header = jsonwebtoken::decode_header(token).ok().filter(|header| header.crit.is_none());
-        let header = header.ok_or_else(|| rejected("is not a JWT that is signed by a supported algorithm"))?;
+    fn signed_claims(&self, token: &str, header: &Header) -> Option<Value> {
         // The library would check the claims against the system clock.
         let mut signature_only = Validation::new(header.alg);
         (signature_only.validate_exp, signature_only.validate_aud) = (false, false);
         signature_only.required_spec_claims.clear();
-        let verify = |is_missing| {
-            let keys = self.keys.current(now_ms, is_missing);
-            let mut candidates = keys.iter().filter(|key| key.matches(&header));
-            candidates.find_map(|key| jsonwebtoken::decode::<Value>(token, &key.key, &signature_only).ok())
-        };
-        let verified = verify(false).or_else(|| verify(true));
-        verified.map(|token| token.claims).ok_or_else(|| rejected("is not signed by a key in the JWKS"))
+        let keys = self.keys.current();
+        let mut candidates = keys.iter().filter(|key| key.matches(header));
+        candidates.find_map(|key| Some(jsonwebtoken::decode::<Value>(token, &key.key, &signature_only).ok()?.claims))
     }
+}
+
+fn header(token: &str) -> Result<Header, SaslError> {
+    if token.len() > MAX_TOKEN_BYTES {
+        return Err(rejected(format!("has {} bytes; the limit is {MAX_TOKEN_BYTES}", token.len())));
+    }
+    let header = jsonwebtoken::decode_header(token).ok().filter(|header| header.crit.is_none());
+    header.ok_or_else(|| rejected("is not a JWT that is signed by a supported algorithm"))
 }

@@ -11,14 +11,14 @@ use reqwest::redirect::Policy;
 use reqwest::{Client, ClientBuilder, Proxy, Request, Response};
 use rustls::ClientConfig;
 
-use super::{Failure, describe};
+use super::{Failure, Server, describe};
 
-pub(in crate::sasl::oauth) struct Routes {
+/// The routes of one request.
+pub(super) struct Routes<'a> {
     settings: Settings,
     direct: Client,
     proxies: Matcher,
-    /// Whether the last request succeeded through the proxy. The next then does not wait for a direct connection.
-    prefers_proxy: AtomicBool,
+    prefers_proxy: &'a AtomicBool,
 }
 
 struct Settings {
@@ -55,11 +55,11 @@ fn proxies_of_environment() -> Matcher {
     Matcher::builder().all(all).http(http).https(https).no(excluded).build_lossy()
 }
 
-impl Routes {
-    pub(super) fn new(tls: ClientConfig, https_only: bool, connect_timeout: Duration) -> reqwest::Result<Self> {
+impl<'a> Routes<'a> {
+    pub(super) fn new(tls: ClientConfig, server: &'a Server) -> reqwest::Result<Self> {
         let proxies = proxies_of_environment();
-        let settings = Settings { tls, https_only, connect_timeout };
-        Ok(Self { direct: settings.builder().build()?, settings, proxies, prefers_proxy: AtomicBool::new(false) })
+        let settings = Settings { tls, https_only: server.is_https, connect_timeout: server.connect_timeout };
+        Ok(Self { direct: settings.builder().build()?, settings, proxies, prefers_proxy: &server.prefers_proxy })
     }
 
     pub(super) fn direct(&self) -> &Client {
