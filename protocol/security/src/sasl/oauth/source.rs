@@ -4,7 +4,7 @@
 //! it is valid, in case brokers reject its successor.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use base64::Engine;
@@ -47,6 +47,8 @@ pub(in crate::sasl) struct Token {
     expires_at: Option<u64>,
     /// How often brokers have rejected it since one accepted it.
     rejections: AtomicU32,
+    /// Set while a login with it has no response. A broker that lacks its key may be waiting for the provider.
+    avoided_until: AtomicU64,
 }
 
 impl Token {
@@ -57,7 +59,13 @@ impl Token {
         }
         let claims: Value = jsonwebtoken::dangerous::insecure_decode_claims(value).unwrap_or_default();
         let claimed_expiry = claims["exp"].as_f64().unwrap_or(0.0) as u64;
-        Ok(Self { value: value.to_owned(), claimed_expiry, expires_at: None, rejections: AtomicU32::new(0) })
+        Ok(Self {
+            value: value.to_owned(),
+            claimed_expiry,
+            expires_at: None,
+            rejections: AtomicU32::new(0),
+            avoided_until: AtomicU64::new(0),
+        })
     }
 
     /// Parses a token endpoint's response. An expiry time that has passed may only mean that this clock is wrong.
@@ -91,7 +99,14 @@ impl Tokens {
     fn best(&self, now: u64) -> Option<Arc<Token>> {
         let tokens = self.newest.iter().chain(&self.accepted);
         let valid = tokens.filter(|token| token.expires_at.is_none_or(|time| now < time));
-        valid.min_by_key(|token| token.rejections.load(Relaxed)).cloned()
+        valid.min_by_key(|token| (token.rejections.load(Relaxed), now < token.avoided_until.load(Relaxed))).cloned()
+    }
+
+    /// Until a broker responds to a new token, logins use the accepted one for half of its remaining lifetime.
+    fn on_send(&self, token: &Arc<Token>, now: u64) {
+        if let Some(accepted) = self.accepted.as_ref().filter(|accepted| !Arc::ptr_eq(accepted, token)) {
+            token.avoided_until.store(now.midpoint(accepted.claimed_expiry), Relaxed);
+        }
     }
 
     fn add(&mut self, token: Token, now: u64) -> Result<(), SaslError> {
@@ -179,11 +194,13 @@ impl TokenSource {
             self.renewed.reread();
         }
         let token = self.renewed.obtain_blocking(Provider::token)?;
+        self.renewed.source.tokens.lock().on_send(&token, get_current_timestamp());
         Ok((format!("n,,\x01auth=Bearer {}\x01{}\x01", token.value, self.extensions), token))
     }
 
     /// Takes the broker's response to `token`, which is empty if the broker accepts it.
     pub(in crate::sasl) fn on_response(&self, token: Arc<Token>, challenge: &[u8]) -> Result<(), SaslError> {
+        token.avoided_until.store(0, Relaxed);
         if challenge.is_empty() {
             token.rejections.store(0, Relaxed);
             self.renewed.source.tokens.lock().accepted = Some(token);

@@ -61,3 +61,13 @@ fn a_valid_token_outlasts_nonsense_and_a_rejected_successor() {
     assert_eq!(log_in("invalid_token"), second);
     assert_eq!(log_in(""), first);
 }
+
+#[test]
+fn a_new_token_without_a_response_is_tried_again_later() {
+    let mut tokens = Tokens { newest: None, accepted: Some(Arc::new(Token::new(&jwt(1_100)).unwrap())) };
+    tokens.add(Token::new(&jwt(2_000)).unwrap(), NOW).unwrap();
+    let sent = tokens.best(NOW).unwrap();
+    tokens.on_send(&sent, NOW);
+    let expiries = [sent, tokens.best(1_049).unwrap(), tokens.best(1_050).unwrap()].map(|token| token.claimed_expiry);
+    assert_eq!(expiries, [2_000, 1_100, 2_000]);
+}
