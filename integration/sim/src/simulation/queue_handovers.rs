@@ -1,6 +1,7 @@
 //! A scripted run in which a busy queue's leader goes into maintenance or stops, again and again. No job may stay hidden.
 
 use std::rc::Rc;
+use std::time::Duration;
 
 use goatq_traffic::{LOAD, Shared, Stage, TrafficConfig};
 use rand::rngs::StdRng;
@@ -15,6 +16,7 @@ use crate::net::SimClientEnv;
 use crate::scenario::require;
 
 const ROUNDS: usize = 3;
+const SLOW_WRITE: Duration = Duration::from_millis(300);
 
 /// Runs the script on a cluster, or with an odd seed on one node. Also returns which, in one line.
 pub(crate) fn run_queue_handovers(seed: u64, options: Options) -> (Report, String) {
@@ -68,12 +70,26 @@ impl Simulation {
                 load.maintenance.set(None);
             }
             let leader = self.await_busy_leader(load)?;
-            self.stop(leader);
+            self.stop_during_receives(leader)?;
             self.run_until("the leader has stopped", |run| run.is_down(leader))?;
         }
         self.shared.stage.set(Stage::Drain);
         self.run_until("every job has reached a worker", |_| load.waiting.borrow().is_empty())?;
         require(has_logged("a queue gives back the jobs"), "a leader changes during a receive")
+    }
+
+    /// An only node stores a lock within one step, unless its disk is slow.
+    fn stop_during_receives(&mut self, leader: i32) -> Result<(), String> {
+        if self.machines.len() > 1 {
+            self.stop(leader);
+            return Ok(());
+        }
+        self.machine(leader).hold_writes();
+        self.run_for(SLOW_WRITE / 2)?;
+        self.stop(leader);
+        self.run_for(SLOW_WRITE / 2)?;
+        self.machine(leader).release_writes();
+        Ok(())
     }
 
     fn await_busy_leader(&mut self, load: &PlannedLoad) -> Result<i32, String> {
