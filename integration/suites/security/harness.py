@@ -45,6 +45,11 @@ def start_node(directory: Path, settings: Settings, env: dict[str, str] | None =
     return node
 
 
+def logins(node: Node) -> float:
+    samples = (line.split() for line in node.get("/metrics").splitlines())
+    return sum(float(sample[-1]) for sample in samples if sample and "successful_authentication_total{" in sample[0])
+
+
 class Java:
     """Kafka's Java client. One JVM serves all tests; Client.java has the actions."""
 

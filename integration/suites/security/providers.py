@@ -15,13 +15,32 @@ import jwt
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 
 from launcher import Process, reserve_port
-from security.harness import attempt, run, wait_until
+from security.harness import Settings, attempt, run, wait_until
 
 REALM = "GOATQ.TEST"
 ISSUER = "https://issuer.test"
 SERVICE = f"kafka/localhost@{REALM}"
 # The lifetime of the tickets of the principal "brief".
 BRIEF_SECONDS = 50
+KAFKA = "org.apache.kafka.common.security"
+OAUTH = f"{KAFKA}.oauthbearer.OAuthBearerLoginModule required"
+KERBEROS = "com.sun.security.auth.module.Krb5LoginModule required"
+JWKS_URL = "sasl.oauthbearer.jwks.endpoint.url"
+CLAIMS = {"sasl.oauthbearer.expected.issuer": ISSUER, "sasl.oauthbearer.expected.audience": "other,kafka"}
+
+
+def jaas_oauth(url: str, options: str = "") -> Settings:
+    return {
+        "sasl.mechanism": "OAUTHBEARER",
+        "sasl.jaas.config": f"{OAUTH} {options};",
+        "sasl.login.callback.handler.class": f"{KAFKA}.oauthbearer.OAuthBearerLoginCallbackHandler",
+        "sasl.oauthbearer.token.endpoint.url": url,
+    }
+
+
+def jaas_keytab(kdc: Path, principal: str, service: str = "kafka") -> Settings:
+    options = f'useKeyTab=true keyTab="{kdc}/{principal.split("/")[0]}.keytab" principal="{principal}@{REALM}"'
+    return {"sasl.mechanism": "GSSAPI", "sasl.jaas.config": f"{KERBEROS} {options} serviceName={service};"}
 
 
 @contextmanager

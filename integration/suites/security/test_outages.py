@@ -3,17 +3,28 @@
 import os
 import shutil
 import signal
+from collections.abc import Iterator
 from contextlib import contextmanager
+from pathlib import Path
 
-from launcher import SHORT_SESSION_MS, reserve_address, reserve_port, write_properties
-from security.harness import GOATQ, attempt, run, start_node, wait_until
-from security.providers import REALM, SERVICE, IdentityProvider
-from security.test_sasl import CLAIMS, JWKS_URL, KERBEROS, OAUTH, jaas_keytab, jaas_oauth, logins
+from launcher import SHORT_SESSION_MS, Node, Process, reserve_address, reserve_port, write_properties
+from security.harness import GOATQ, Settings, attempt, logins, run, start_node, wait_until
+from security.providers import (
+    CLAIMS,
+    JWKS_URL,
+    KERBEROS,
+    OAUTH,
+    REALM,
+    SERVICE,
+    IdentityProvider,
+    jaas_keytab,
+    jaas_oauth,
+)
 
 TOKEN_URL = "sasl.oauthbearer.token.endpoint.url"
 
 
-def replace(path, content):
+def replace(path: Path, content: bytes | None) -> None:
     """Replaces a file at once. Without content it becomes a pipe, on which every reader hangs."""
     new = path.with_suffix(".new")
     if content is None:
@@ -23,33 +34,33 @@ def replace(path, content):
     new.replace(path)
 
 
-def fails(node, credential):
+def fails(node: Node, credential: str) -> bool:
     return f'goatq_sasl_renewal_failed{{credential="{credential}"}} 1' in node.get("/metrics")
 
 
-def expect_report(node, credential, cause):
+def expect_report(node: Node, credential: str, cause: str) -> None:
     wait_until(lambda: fails(node, credential), f"the metric of the {credential}")
     wait_until(lambda: cause in attempt(GOATQ, "cluster", "doctor", "-b", node.address), f"the doctor says {cause}")
 
 
-def log_in(node, settings):
+def log_in(node: Node, settings: Settings) -> str:
     path = write_properties(node.folder / "client.properties", {"security.protocol": "SASL_PLAINTEXT"} | settings)
-    address = node.settings["listeners"].rsplit("//", 1)[1]
+    address = str(node.settings["listeners"]).rsplit("//", 1)[1]
     return attempt(GOATQ, "topic", "list", "-b", address, "--command-config", path)
 
 
-def log_in_with(node, token):
+def log_in_with(node: Node, token: str) -> str:
     (node.folder / "token").write_text(token)
     return log_in(node, jaas_oauth(f"file:{node.folder}/token"))
 
 
-def oauth_node(folder, settings):
+def oauth_node(folder: Path, settings: Settings) -> Node:
     listeners = f"PLAINTEXT://{reserve_address()},SASL_PLAINTEXT://{reserve_address()}"
     return start_node(folder, CLAIMS | {"listeners": listeners, "sasl.enabled.mechanisms": "OAUTHBEARER"} | settings)
 
 
 @contextmanager
-def cluster(folder, mechanism, settings, broker_settings):
+def cluster(folder: Path, mechanism: str, settings: Settings, broker_settings: Settings) -> Iterator[tuple[Node, Node]]:
     """Yields a controller, and a broker that logs in to it again every few seconds."""
     port = reserve_port()
     shared = settings | {
@@ -65,15 +76,15 @@ def cluster(folder, mechanism, settings, broker_settings):
         yield controller, broker
 
 
-def expect_new_session(controller):
+def expect_new_session(controller: Node) -> None:
     before = logins(controller)
     wait_until(lambda: logins(controller) > before, "a new session")
 
 
-def test_a_key_set_endpoint_that_hangs_or_sends_nonsense(tmp_path):
+def test_a_key_set_endpoint_that_hangs_or_sends_nonsense(tmp_path: Path) -> None:
     provider = IdentityProvider()
     provider.responds.clear()
-    settings = {"sasl.oauthbearer.jwks.endpoint.refresh.ms": 200, "sasl.login.read.timeout.ms": 1000}
+    settings: Settings = {"sasl.oauthbearer.jwks.endpoint.refresh.ms": 200, "sasl.login.read.timeout.ms": 1000}
     with provider.serve() as url, oauth_node(tmp_path, settings | {JWKS_URL: url}) as node:
         expect_report(node, "key_set", "logins: node 1 reports: cannot renew the key set from 127.0.0.1")
         provider.responds.set()
@@ -90,7 +101,7 @@ def test_a_key_set_endpoint_that_hangs_or_sends_nonsense(tmp_path):
         node.stop()
 
 
-def test_a_command_repeats_a_token_request(tmp_path):
+def test_a_command_repeats_a_token_request(tmp_path: Path) -> None:
     provider = IdentityProvider()
     with provider.serve() as url, oauth_node(tmp_path, {JWKS_URL: url}) as node:
         client = jaas_oauth(url, "clientId=ada clientSecret=secret")
@@ -102,7 +113,7 @@ def test_a_command_repeats_a_token_request(tmp_path):
         assert "cannot get a token" in error and "503" in error and "running broker" not in error
 
 
-def test_a_token_endpoint_that_hangs(tmp_path):
+def test_a_token_endpoint_that_hangs(tmp_path: Path) -> None:
     provider = IdentityProvider(lifetime=40)
     with provider.serve() as url:
         login = {"sasl.jaas.config": f"{OAUTH} clientId=kafka clientSecret=secret;", "sasl.login.read.timeout.ms": 500}
@@ -114,7 +125,7 @@ def test_a_token_endpoint_that_hangs(tmp_path):
             broker.stop()
 
 
-def test_a_token_file_that_hangs(tmp_path):
+def test_a_token_file_that_hangs(tmp_path: Path) -> None:
     provider, path = IdentityProvider(), tmp_path / "token"
     path.write_text(provider.token())
     with provider.serve() as url:
@@ -128,7 +139,7 @@ def test_a_token_file_that_hangs(tmp_path):
             broker.stop()
 
 
-def test_a_keytab_that_hangs_breaks_or_changes(tmp_path, kdc):
+def test_a_keytab_that_hangs_breaks_or_changes(tmp_path: Path, kdc: Path) -> None:
     path = tmp_path / "node.keytab"
     shutil.copy(kdc / "kafka.keytab", path)
     settings = {
@@ -147,7 +158,7 @@ def test_a_keytab_that_hangs_breaks_or_changes(tmp_path, kdc):
         node.stop()
 
 
-def test_a_kdc_that_hangs(tmp_path, kdc, kdc_process):
+def test_a_kdc_that_hangs(tmp_path: Path, kdc: Path, kdc_process: Process) -> None:
     server = {"sasl.jaas.config": f'{KERBEROS} keyTab="{kdc}/kafka.keytab" principal="{SERVICE}";'}
     client = {"sasl.jaas.config": f'{KERBEROS} keyTab="{kdc}/brief.keytab" principal="brief@{REALM}";'}
     with cluster(tmp_path, "GSSAPI", server, client) as (controller, broker):
@@ -162,7 +173,7 @@ def test_a_kdc_that_hangs(tmp_path, kdc, kdc_process):
         broker.stop()
 
 
-def test_a_new_truststore_for_the_provider_applies(tmp_path):
+def test_a_new_truststore_for_the_provider_applies(tmp_path: Path) -> None:
     for name in ["old", "new"]:
         request = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=login"
         run(*f"{request} -addext subjectAltName=IP:127.0.0.1 -keyout {name} -out {name}".split(), cwd=tmp_path)

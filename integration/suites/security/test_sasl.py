@@ -13,22 +13,29 @@ from security.harness import (
     config_check,
     kcat,
     librdkafka,
+    logins,
     run,
     start_node,
     wait_until,
 )
-from security.providers import ISSUER, REALM, SERVICE, IdentityProvider
+from security.providers import (
+    CLAIMS,
+    ISSUER,
+    JWKS_URL,
+    KAFKA,
+    KERBEROS,
+    OAUTH,
+    SERVICE,
+    IdentityProvider,
+    jaas_keytab,
+    jaas_oauth,
+)
 
-KAFKA = "org.apache.kafka.common.security"
 PLAIN = f"{KAFKA}.plain.PlainLoginModule required"
 SCRAM = f"{KAFKA}.scram.ScramLoginModule required"
-OAUTH = f"{KAFKA}.oauthbearer.OAuthBearerLoginModule required"
-KERBEROS = "com.sun.security.auth.module.Krb5LoginModule required"
 PASSWORD_MECHANISMS = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"]
 PASSWORD = "a b;=,é"
 JAVA_REFUSED = "SaslAuthenticationException"
-JWKS_URL = "sasl.oauthbearer.jwks.endpoint.url"
-CLAIMS = {"sasl.oauthbearer.expected.issuer": ISSUER, "sasl.oauthbearer.expected.audience": "other,kafka"}
 
 
 def plaintext(port):
@@ -120,22 +127,8 @@ def librdkafka_password(mechanism, password):
     return {"sasl.mechanism": mechanism, "sasl.username": "ada", "sasl.password": password}
 
 
-def jaas_oauth(url, options=""):
-    return {
-        "sasl.mechanism": "OAUTHBEARER",
-        "sasl.jaas.config": f"{OAUTH} {options};",
-        "sasl.login.callback.handler.class": f"{KAFKA}.oauthbearer.OAuthBearerLoginCallbackHandler",
-        "sasl.oauthbearer.token.endpoint.url": url,
-    }
-
-
 def librdkafka_token(token):
     return {"sasl.mechanism": "OAUTHBEARER", "oauth_cb": lambda _: (token, time.time() + 3600)}
-
-
-def jaas_keytab(kdc, principal, service="kafka"):
-    options = f'useKeyTab=true keyTab="{kdc}/{principal.split("/")[0]}.keytab" principal="{principal}@{REALM}"'
-    return {"sasl.mechanism": "GSSAPI", "sasl.jaas.config": f"{KERBEROS} {options} serviceName={service};"}
 
 
 @pytest.mark.parametrize("mechanism", PASSWORD_MECHANISMS)
@@ -249,11 +242,6 @@ def test_delegation_tokens(broker, java, goatq, mechanism):
     assert java(owner, "renew-token", hmac) == java(owner, "expire-token", hmac) == "ok"
     assert JAVA_REFUSED in java(holder)
     assert hmac not in broker.node.output()
-
-
-def logins(node):
-    samples = (line.split() for line in node.get("/metrics").splitlines())
-    return sum(float(sample[-1]) for sample in samples if sample and "successful_authentication_total{" in sample[0])
 
 
 @pytest.fixture
