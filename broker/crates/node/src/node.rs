@@ -31,8 +31,8 @@ use goatq_runtime::telemetry::metrics::Metrics;
 use goatq_runtime::threads::offload::{DecompressionSlots, Offload};
 use goatq_runtime::throttle::Throttles;
 
-use crate::VainWaits;
 use crate::schemas::Schemas;
+use crate::vain_waits::VainWaits;
 use goatq_coordinator_host::group::GroupCoordinator;
 use goatq_coordinator_host::producer_ids::ProducerIds;
 use goatq_coordinator_host::share::ShareCoordinator;
