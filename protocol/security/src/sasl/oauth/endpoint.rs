@@ -86,11 +86,11 @@ impl Endpoint {
         }
     }
 
-    /// Reads the settings `PREFIX.retry.backoff.ms` and `PREFIX.retry.backoff.max.ms`.
-    pub(super) fn timing(&self, properties: &Properties, prefix: &str) -> Result<Timing, SaslError> {
+    /// Reads the settings of the first and the longest backoff.
+    pub(super) fn timing(&self, properties: &Properties, min_key: &str, max_key: &str) -> Result<Timing, SaslError> {
         let Self::Http(server) = self else { return Ok(Timing::FILE) };
-        let min_ms = parsed(properties, &format!("{prefix}.retry.backoff.ms"), 100)?;
-        let max_ms = parsed(properties, &format!("{prefix}.retry.backoff.max.ms"), 10_000)?;
+        let min_ms = parsed(properties, min_key, 100)?;
+        let max_ms = parsed(properties, max_key, 10_000)?;
         // The request's own timeout comes first.
         Ok(Timing::of_server(min_ms, max_ms, server.timeout + Duration::from_secs(1)))
     }

@@ -59,7 +59,11 @@ impl KeySet {
         if endpoint.is_file() {
             interval = interval.min(FILE_INTERVAL);
         }
-        let timing = endpoint.timing(properties, "sasl.oauthbearer.jwks.endpoint")?;
+        let timing = endpoint.timing(
+            properties,
+            "sasl.oauthbearer.jwks.endpoint.retry.backoff.ms",
+            "sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms",
+        )?;
         let description = Description {
             credential: Credential::KeySet,
             name: format!("the key set from {}", endpoint.location()),

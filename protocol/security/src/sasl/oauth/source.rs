@@ -170,7 +170,7 @@ impl TokenSource {
             credential: Credential::Token,
             name: format!("the token from {}", endpoint.location()),
             settings: super::settings(properties, module),
-            timing: endpoint.timing(properties, "sasl.login")?,
+            timing: endpoint.timing(properties, "sasl.login.retry.backoff.ms", "sasl.login.retry.backoff.max.ms")?,
         };
         let renewed = Renewed::new(description, Provider { endpoint, form, tokens: Mutex::default() })?;
         if renewed.source.endpoint.is_file() {
