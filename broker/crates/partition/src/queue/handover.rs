@@ -20,9 +20,12 @@ impl Partition {
         listeners.push(listener);
     }
 
-    /// Returns whether the leadership is about to move. That begins before the listeners are called.
-    pub fn is_handing_over(&self) -> bool {
-        self.permits.lock().handover.is_some_and(|epoch| self.leads_in(epoch))
+    /// Returns whether a queue of this leader epoch may grant locks. That ends before the listeners are called, and
+    /// begins again only if the leader stays.
+    pub fn may_grant_locks(&self, leader_epoch: i32) -> bool {
+        // In this order: the end of the epoch also ends its handover.
+        let is_handing_over = self.permits.lock().handover == Some(leader_epoch);
+        !is_handing_over && self.leads_in(leader_epoch)
     }
 
     pub(crate) async fn drain_queues(&self) {

@@ -36,7 +36,7 @@ impl Queue {
     }
 
     fn is_draining(&self) -> bool {
-        self.shares.is_stopping.load(Ordering::Acquire) || self.partition.is_handing_over()
+        self.shares.is_stopping.load(Ordering::Acquire) || !self.partition.may_grant_locks(self.leader_epoch)
     }
 }
 

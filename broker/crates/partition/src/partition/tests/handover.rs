@@ -67,6 +67,22 @@ async fn a_handover_holds_producers_until_it_ends_either_way() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_queue_grants_locks_after_a_handover_only_if_the_leader_stays() {
+    let fixture = with_uncommitted_records();
+    let partition = &fixture.partition;
+    begin_handover(vec![partition.clone()]).await;
+    assert!(!partition.may_grant_locks(5));
+    partition.permit(PRODUCER).await.unwrap();
+    assert!(partition.may_grant_locks(5));
+
+    begin_handover(vec![partition.clone()]).await;
+    fixture.assign_to(2, 6, &[NODE, 2]);
+    assert!(!partition.may_grant_locks(5));
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    assert!(!partition.may_grant_locks(5), "the queue may still run after its handover has ended");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_handover_drains_the_appends_in_progress_and_they_succeed_without_the_replica() {
     let fixture = with_uncommitted_records();
     let partition = &fixture.partition;
