@@ -36,7 +36,7 @@ impl ClientTls {
     /// # Errors
     /// Names the setting that is wrong.
     pub fn new(properties: &Properties) -> Result<Self, TlsError> {
-        Reloadable::new(properties, build).map(Self)
+        Reloadable::new(properties, Inputs::read_for_client, build).map(Self)
     }
 
     /// Returns the configuration for the next connection.
@@ -76,12 +76,8 @@ impl ClientTls {
 /// # Errors
 /// Names the setting that is wrong.
 pub fn trusted_certificates(properties: &Properties) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    Ok(store::trusted(&Inputs::read(properties)?, Peers::Servers)?.unwrap_or_else(system_certificates))
-}
-
-fn system_certificates() -> Vec<CertificateDer<'static>> {
-    let _reading = crate::reads::reading("the system's CA bundle");
-    rustls_native_certs::load_native_certs().certs
+    let inputs = Inputs::read_for_client(properties)?;
+    Ok(store::trusted(&inputs, Peers::Servers)?.unwrap_or(inputs.system))
 }
 
 /// Returns the configuration of HTTPS connections that trust `trusted`. The other `ssl.*` settings apply as they do to
@@ -104,7 +100,7 @@ fn build(inputs: &Inputs) -> Result<Context, TlsError> {
         Some(_) => "has no certificate that is trusted for servers; see `openssl x509 -addtrust serverAuth`",
         None => "must be set, because the system has no CA certificates",
     };
-    let trusted = trusted.unwrap_or_else(system_certificates);
+    let trusted = trusted.unwrap_or_else(|| inputs.system.clone());
     if trusted.is_empty() && checks(inputs)? != Checks::Nothing {
         return Err(TlsError::new("ssl.truststore.location", reason));
     }

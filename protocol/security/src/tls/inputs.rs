@@ -11,6 +11,7 @@ use goatq_protocol::text::{self, Encoding};
 use parking_lot::{Mutex, MutexGuard};
 
 use super::TlsError;
+use super::store::Certificates;
 use crate::Properties;
 use crate::reads::reading;
 
@@ -52,11 +53,13 @@ impl Source {
 pub(super) struct Inputs {
     properties: Properties,
     sources: BTreeMap<&'static str, Source>,
+    /// The system's CAs, for a client without a trust store.
+    pub(super) system: Certificates,
 }
 
 impl Inputs {
     pub(super) fn read(properties: &Properties) -> Result<Self, TlsError> {
-        let mut inputs = Self { properties: properties.clone(), sources: BTreeMap::new() };
+        let mut inputs = Self { properties: properties.clone(), sources: BTreeMap::new(), system: Vec::new() };
         for key in ["ssl.keystore.type", "ssl.truststore.type"] {
             if inputs.get(key).is_some_and(|kind| kind.eq_ignore_ascii_case("PKCS11")) {
                 return Err(TlsError::new(key, "PKCS11 tokens are not supported; use a PEM, PKCS12 or JKS file"));
@@ -78,6 +81,16 @@ impl Inputs {
                     .map_err(|error| TlsError::new(key, format_args!("{path} cannot be read: {error}")))?,
             };
             inputs.sources.insert(key, Source { key, path, bytes });
+        }
+        Ok(inputs)
+    }
+
+    /// Like [`Self::read`], and falls back on the system's CAs.
+    pub(super) fn read_for_client(properties: &Properties) -> Result<Self, TlsError> {
+        let mut inputs = Self::read(properties)?;
+        if inputs.source(TRUST).is_none() {
+            let _reading = reading("the system's CA bundle");
+            inputs.system = rustls_native_certs::load_native_certs().certs;
         }
         Ok(inputs)
     }
@@ -130,10 +143,12 @@ fn append_file(path: &Path, bytes: &mut Vec<u8>) -> io::Result<()> {
     Ok(())
 }
 
+type ReadInputs = fn(&Properties) -> Result<Inputs, TlsError>;
 type Build<T> = fn(&Inputs) -> Result<T, TlsError>;
 
 /// The context built from the last valid inputs.
 pub(super) struct Reloadable<T> {
+    read: ReadInputs,
     build: Build<T>,
     current: Mutex<Arc<T>>,
     /// Locked while a context is built, which must not delay handshakes.
@@ -150,10 +165,15 @@ struct Attempt {
 }
 
 impl<T> Reloadable<T> {
-    pub(super) fn new(properties: &Properties, build: Build<T>) -> Result<Self, TlsError> {
-        let inputs = Inputs::read(properties)?;
+    pub(super) fn new(properties: &Properties, read: ReadInputs, build: Build<T>) -> Result<Self, TlsError> {
+        let inputs = read(properties)?;
         let current = Mutex::new(Arc::new(build(&inputs)?));
-        Ok(Self { build, current, attempt: Mutex::new(Attempt { inputs, error: None, reload: 0, begun_reloads: 0 }) })
+        Ok(Self {
+            read,
+            build,
+            current,
+            attempt: Mutex::new(Attempt { inputs, error: None, reload: 0, begun_reloads: 0 }),
+        })
     }
 
     pub(super) fn current(&self) -> Arc<T> {
@@ -167,7 +187,7 @@ impl<T> Reloadable<T> {
         let reload = attempt.begun_reloads;
         let properties = properties.unwrap_or(&attempt.inputs.properties).clone();
         // A read that hangs must not hold up a later one.
-        let inputs = MutexGuard::unlocked(&mut attempt, || Inputs::read(&properties))?;
+        let inputs = MutexGuard::unlocked(&mut attempt, || (self.read)(&properties))?;
         let changed = reload > attempt.reload && inputs != attempt.inputs;
         attempt.reload = attempt.reload.max(reload);
         if changed {

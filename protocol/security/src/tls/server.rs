@@ -44,7 +44,7 @@ impl ServerTls {
     /// # Errors
     /// Names the setting that is wrong.
     pub fn new(properties: &Properties) -> Result<Self, TlsError> {
-        Reloadable::new(properties, build).map(Self)
+        Reloadable::new(properties, Inputs::read, build).map(Self)
     }
 
     /// Returns the configuration for the next connection.

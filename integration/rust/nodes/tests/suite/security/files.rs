@@ -8,6 +8,8 @@ use std::time::Duration;
 use goatq_integration::cluster::wait_until;
 use goatq_integration::node::{Node, binary, free_port};
 use goatq_launcher::Process;
+use goatq_security::Properties;
+use goatq_security::tls::ClientTls;
 use rustix::process::Signal;
 
 use super::nodes::{Topology, replicate};
@@ -117,4 +119,23 @@ fn an_object_store_that_hangs_as_it_opens_is_reported_and_does_not_delay_a_stop(
     wait_for_doctor(&node, &format!("reading {} takes more than", file.display()));
     assert!(node.terminate().unwrap().success());
     assert!(!node.log().contains("a thread that is blocked"), "{}", node.log());
+}
+
+/// The test runs itself again, because only a new process can get another bundle.
+#[test]
+fn a_client_without_a_truststore_reloads_the_bundle_of_the_system() {
+    let Some(bundle) = std::env::var_os("GOATQ_TEST_BUNDLE") else {
+        let folder = tempfile::tempdir().unwrap();
+        let bundle = folder.path().join("bundle.pem");
+        let mut test = Command::new(std::env::current_exe().unwrap());
+        test.arg("a_client_without_a_truststore_reloads").env_remove("SSL_CERT_DIR");
+        let output = test.env("GOATQ_TEST_BUNDLE", &bundle).env("SSL_CERT_FILE", &bundle).output().unwrap();
+        let output = String::from_utf8_lossy(&output.stdout);
+        return assert!(output.contains("ok. 1 passed"), "{output}");
+    };
+    fs::copy(expand("@ca.crt"), &bundle).unwrap();
+    let client = ClientTls::new(&Properties::new()).unwrap();
+    assert!(!client.reload().unwrap());
+    fs::copy(expand("@impostor-ca.crt"), &bundle).unwrap();
+    assert!(client.reload().unwrap());
 }
