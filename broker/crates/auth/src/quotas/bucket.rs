@@ -26,9 +26,10 @@ impl TokenBucket {
         *self = Self { used: self.used(now) + tokens, updated: now.max(self.updated), rate };
     }
 
-    /// Cancels the debt that takes longer than `burst` to repay, if the bucket holds the tokens of `burst`.
-    pub(super) fn limit_debt(&mut self, burst: Duration) {
-        self.used = self.used.min(2.0 * self.rate * burst.as_secs_f64());
+    /// Refills at `rate` from now on. The tokens in use take no longer to refill than they would have.
+    pub(super) fn set_rate(&mut self, rate: f64, now: Duration) {
+        let scale = if rate < self.rate { rate / self.rate } else { 1.0 };
+        *self = Self { used: self.used(now) * scale, updated: now.max(self.updated), rate };
     }
 
     /// Returns the tokens that are left, if the bucket holds those of `burst`.

@@ -38,9 +38,7 @@ impl ClientQuotas {
         let rate = quota.limit;
         let burst = self.config.window.saturating_mul(u32::try_from(self.config.windows).unwrap_or(u32::MAX));
         self.buckets.with(quota, now, TokenBucket::default, |bucket| {
-            bucket.take(0.0, rate, now);
-            // Otherwise one huge batch, or a lower quota, would shut out the other consumers for minutes.
-            bucket.limit_debt(burst);
+            bucket.set_rate(rate, now);
             action(bucket, burst)
         })
     }
@@ -115,10 +113,18 @@ mod tests {
     }
 
     #[test]
-    fn a_huge_batch_is_paid_for_by_its_own_connection() {
+    fn a_huge_batch_is_paid_for_in_full() {
         let quotas = quotas_of(QuotaType::Consumed, &[("client-id", 1_000)]);
         assert_eq!(quotas.record(QuotaType::Consumed, CLIENT, 1_000_000, Duration::ZERO), Duration::from_secs(990));
         let allowance = |seconds| quotas.fetch_allowance(CLIENT, Duration::from_secs(seconds));
-        assert_eq!([0, 10, 12].map(allowance), [0, 0, 1_000]);
+        assert_eq!([0, 988, 990].map(allowance), [0, 0, 1_000]);
+    }
+
+    #[test]
+    fn a_lower_quota_does_not_charge_for_earlier_fetches_again() {
+        let mut bucket = TokenBucket::default();
+        bucket.take(5_000_000.0, 1_000_000.0, Duration::ZERO);
+        bucket.set_rate(1_000.0, Duration::ZERO);
+        assert_eq!(bucket.tokens(Duration::from_secs(11)), 6_000);
     }
 }
