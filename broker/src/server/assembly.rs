@@ -63,6 +63,8 @@ use tokio_util::task::TaskTracker;
 
 /// How long shutdown waits for in-flight requests.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long shutdown waits for SQS calls. Long polls end at once, so a call that takes longer lacks its leader.
+const SQS_DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long shutdown waits for another voter to take over as quorum leader.
 const QUORUM_HANDOVER_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -175,13 +177,14 @@ impl RunningNode {
         // Stop the coordinators while draining, or members waiting for a rebalance would keep their connections open.
         let drained = self.servers.clients.drain(DRAIN_TIMEOUT);
         let stop_coordinators = async {
-            tokio::time::sleep(Duration::from_millis(50)).await;
+            // Their stop also cancels the node's tasks and SQS calls, which may hold messages that a leader has locked.
+            let drained_sqs = OptionFuture::from(self.sqs.as_ref().map(|port| port.drain(SQS_DRAIN_TIMEOUT)));
+            tokio::join!(drained_sqs, tokio::time::sleep(Duration::from_millis(50)));
             self.node.groups.shut_down();
             self.node.txns.shut_down();
             self.node.share_states.shut_down();
         };
-        let drained_sqs = OptionFuture::from(self.sqs.as_ref().map(|port| port.drain(DRAIN_TIMEOUT)));
-        let (force_closed, ..) = tokio::join!(drained, drained_sqs, stop_coordinators);
+        let (force_closed, ()) = tokio::join!(drained, stop_coordinators);
         if force_closed > 0 {
             tracing::warn!(
                 connections = force_closed,

@@ -8,10 +8,12 @@ use std::process::Command;
 use std::time::Duration;
 
 use goatq_integration::client::{self, CLIENT_TIMEOUT};
-use goatq_integration::node::{Node, binary};
+use goatq_integration::cluster::wait_until;
+use goatq_integration::node::{Node, binary, free_port};
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::message::Message;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
+use rustix::process::Signal;
 
 /// Writes `values` with `codec` and waits for every acknowledgement.
 fn produce(node: &Node, topic: &str, codec: &str, values: &[String]) {
@@ -295,4 +297,26 @@ fn unknown_config_is_rejected_with_a_suggestion() {
     let message = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(!output.status.success());
     assert!(message.contains("log.retention.hour") && message.contains("log.retention.hours"), "{message}");
+}
+
+#[test]
+fn a_stop_lets_an_sqs_call_finish() {
+    let address = format!("127.0.0.1:{}", free_port().unwrap());
+    let node = Node::start(&[&format!("sqs.listener={address}")]).unwrap();
+    let mut call = TcpStream::connect(&address).unwrap();
+    call.set_read_timeout(Some(CLIENT_TIMEOUT)).unwrap();
+    let head = "POST / HTTP/1.1\r\nHost: localhost\r\nX-Amz-Target: AmazonSQS.ListQueues\r\nContent-Length: 2";
+    write!(call, "{head}\r\nContent-Type: application/x-amz-json-1.0\r\nExpect: 100-continue\r\n\r\n").unwrap();
+    let mut interim = [0; 25];
+    call.read_exact(&mut interim).unwrap();
+    assert_eq!(&interim, b"HTTP/1.1 100 Continue\r\n\r\n");
+
+    node.signal(Signal::TERM).unwrap();
+    wait_until("the port is closed", || Ok(TcpStream::connect(&address).err())).unwrap();
+    // The call outlasts the pause after which the coordinators would stop.
+    std::thread::sleep(Duration::from_millis(300));
+    call.write_all(b"{}").unwrap();
+    let mut response = String::new();
+    call.read_to_string(&mut response).unwrap();
+    assert!(response.starts_with("HTTP/1.1 200"), "{response}");
 }
