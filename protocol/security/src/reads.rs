@@ -1,6 +1,7 @@
-//! Which file each thread is reading, so that a node can name the one that hangs.
+//! What helps with a read that hangs: which file each thread is reading, and whether a mount has been replaced since.
 
 use std::fmt::Display;
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::thread::{self, ThreadId};
 
 use parking_lot::Mutex;
@@ -22,6 +23,14 @@ pub fn reading(file: impl Display) -> Reading {
 /// Returns the file that a thread is reading.
 pub fn file_of(thread: ThreadId) -> Option<String> {
     READS.lock().iter().rfind(|(reader, _)| *reader == thread).map(|(_, file)| file.clone())
+}
+
+/// Returns a number that changes when a file system is mounted or unmounted. No mount can delay that.
+#[expect(clippy::disallowed_methods, reason = "the kernel's table is on no disk")]
+pub fn mounts() -> u64 {
+    let mut hasher = DefaultHasher::new();
+    std::fs::read("/proc/self/mountinfo").ok().hash(&mut hasher);
+    hasher.finish()
 }
 
 impl Drop for Reading {

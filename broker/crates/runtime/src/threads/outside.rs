@@ -9,7 +9,7 @@ use std::sync::{Arc, OnceLock};
 use std::thread::{self, ThreadId};
 use std::time::Duration;
 
-use goatq_security::reads::file_of;
+use goatq_security::reads::{file_of, mounts};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -102,7 +102,7 @@ impl Reader {
         let thread = ReadThread::default();
         let id = loop {
             let finished = self.shared.finished.notified();
-            let turn = self.shared.reads.lock().begin(key, &thread, Instant::now());
+            let turn = self.shared.reads.lock().begin(key, &thread, mounts, Instant::now());
             match turn {
                 Turn::Begun(id) => break id,
                 Turn::WaitUntil(time) => timeout_at(time, finished).await.unwrap_or_default(),
@@ -158,6 +158,8 @@ struct Read {
     key: Option<u64>,
     started: Instant,
     thread: ReadThread,
+    /// The [`mounts`] at its start, if it repeats a hung read.
+    mounts: Option<u64>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -168,14 +170,20 @@ enum Turn {
 }
 
 impl Reads {
-    /// A read can stay stuck on a mount that has since been replaced. So hung reads are repeated, with a backoff.
-    fn begin(&mut self, key: u64, thread: &ReadThread, now: Instant) -> Turn {
+    /// A read can stay stuck on a mount that has since been replaced. So hung reads are repeated with a backoff, which a
+    /// change of the mounts ends. Where mounts change all the time, that may use up only half of the threads.
+    fn begin(&mut self, key: u64, thread: &ReadThread, mounts: impl Fn() -> u64, now: Instant) -> Turn {
         let same = || self.all.iter().filter(|read| read.key == Some(key));
+        let mut current_mounts = None;
         if let Some(newest) = same().next_back() {
-            let backoff = same().fold(TIMEOUT, |backoff, _| backoff.saturating_mul(2));
             if now - newest.started < TIMEOUT {
                 return Turn::WaitUntil(newest.started + TIMEOUT);
-            } else if now - newest.started < backoff {
+            }
+            current_mounts = Some(mounts());
+            let is_remounted = newest.mounts.is_some() && newest.mounts != current_mounts;
+            let ends_backoff = is_remounted && self.all.len() < MAX_READS / 2;
+            let backoff = same().fold(TIMEOUT, |backoff, _| backoff.saturating_mul(2));
+            if now - newest.started < backoff && !ends_backoff {
                 return Turn::Refused(newest.thread.hung());
             }
         }
@@ -183,7 +191,13 @@ impl Reads {
             return Turn::Refused(self.all[0].thread.hung());
         }
         self.last_id += 1;
-        self.all.push(Read { id: self.last_id, key: Some(key), started: now, thread: thread.clone() });
+        self.all.push(Read {
+            id: self.last_id,
+            key: Some(key),
+            started: now,
+            thread: thread.clone(),
+            mounts: current_mounts,
+        });
         Turn::Begun(self.last_id)
     }
 
@@ -206,18 +220,32 @@ mod tests {
         let thread = ReadThread::default();
         let start = Instant::now();
         let at = |seconds| start + Duration::from_secs(seconds);
-        let begun = (0..100).filter(|second| matches!(reads.begin(1, &thread, at(*second)), Turn::Begun(_)));
+        let begun = (0..100).filter(|second| matches!(reads.begin(1, &thread, || 0, at(*second)), Turn::Begun(_)));
         assert_eq!(Vec::from_iter(begun), [0, 10, 30, 70]);
-        assert_eq!(reads.begin(2, &thread, at(100)), Turn::Begun(5), "other files do not wait");
-        assert_eq!(reads.begin(2, &thread, at(101)), Turn::WaitUntil(at(105)));
+        assert_eq!(reads.begin(2, &thread, || 0, at(100)), Turn::Begun(5), "other files do not wait");
+        assert_eq!(reads.begin(2, &thread, || 0, at(101)), Turn::WaitUntil(at(105)));
         reads.finish(4);
-        assert_eq!(reads.begin(1, &thread, at(101)), Turn::Begun(6), "the stuck reads no longer count");
+        assert_eq!(reads.begin(1, &thread, || 0, at(101)), Turn::Begun(6), "the stuck reads no longer count");
+    }
+
+    #[test]
+    fn a_change_of_the_mounts_ends_the_backoff() {
+        let mut reads = Reads::default();
+        let start = Instant::now();
+        let mut begins = |second: &u64| {
+            let mounts = || u64::from(*second >= 85);
+            matches!(
+                reads.begin(1, &ReadThread::default(), mounts, start + Duration::from_secs(*second)),
+                Turn::Begun(_)
+            )
+        };
+        assert_eq!(Vec::from_iter((0..150).filter(&mut begins)), [0, 10, 30, 70, 85]);
     }
 
     #[test]
     fn threads_are_bounded() {
         let mut reads = Reads::default();
-        let turns = (0..1000).map(|key| reads.begin(key, &ReadThread::default(), Instant::now()));
+        let turns = (0..1000).map(|key| reads.begin(key, &ReadThread::default(), || 0, Instant::now()));
         assert_eq!(turns.filter(|turn| matches!(turn, Turn::Begun(_))).count(), MAX_READS);
     }
 }

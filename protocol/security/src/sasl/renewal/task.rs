@@ -9,12 +9,13 @@ use tokio::sync::watch;
 
 use super::schedule::Schedule;
 use super::{Description, FILE_INTERVAL, Failure, Source, now};
+use crate::reads::mounts;
 use crate::sasl::SaslError;
 
 /// The most sources in a process. A Kerberos client has one for each broker.
 const MAX_TASKS: usize = 1024;
-/// The most calls to one source that may hang at once. A call cannot be cancelled, but a later one may succeed, as
-/// after a file system was mounted again. Each has twice the time of the one before.
+/// The most calls to one source that may hang at once. A call cannot be cancelled, but a later one may succeed. Each
+/// has twice the time of the one before. A change of the mounts ends that time, and allows as many calls again.
 const MAX_CALLS: usize = 8;
 /// How long a failure is reported if nothing retries it.
 const FAILURE_LIFETIME: Duration = Duration::from_secs(60);
@@ -124,8 +125,9 @@ impl Task {
     }
 
     fn run(&self) {
+        let mut known_mounts = None;
         while self.begin() {
-            let result = self.call();
+            let result = self.call(&mut known_mounts);
             let error = result.as_ref().err().cloned();
             let is_retried = self.source.is_retried();
             let previous = self.update(|schedule| {
@@ -169,9 +171,11 @@ impl Task {
     }
 
     /// Calls the source on a thread of its own, which is left behind after the timeout.
-    fn call(&self) -> Result<Duration, SaslError> {
+    fn call(&self, known_mounts: &mut Option<u64>) -> Result<Duration, SaslError> {
         let hanging = self.running_calls();
-        if hanging >= MAX_CALLS {
+        let earlier_mounts = std::mem::replace(known_mounts, (hanging > 0).then(mounts));
+        let limit = if earlier_mounts == *known_mounts { MAX_CALLS } else { 2 * MAX_CALLS };
+        if hanging >= limit {
             return Err(self.timed_out());
         }
         let (sender, receiver) = mpsc::sync_channel(1);
@@ -182,7 +186,14 @@ impl Task {
             drop(call);
             let _ = sender.send(result);
         })?;
-        let timeout = self.description.timing.timeout * (1 << hanging);
-        receiver.recv_timeout(timeout).unwrap_or_else(|_| Err(self.timed_out()))
+        for _ in 0..1 << hanging.min(MAX_CALLS) {
+            if let Ok(result) = receiver.recv_timeout(self.description.timing.timeout) {
+                return result;
+            }
+            if *known_mounts != Some(mounts()) {
+                break;
+            }
+        }
+        Err(self.timed_out())
     }
 }
