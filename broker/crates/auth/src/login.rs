@@ -72,6 +72,12 @@ impl Login {
         self.principal.get().is_some()
     }
 
+    /// Whether the peer has yet to complete its authentication or re-authentication.
+    #[doc(hidden)]
+    pub fn is_pending(&self) -> bool {
+        self.session_end_ms.load(Ordering::Relaxed) == 0
+    }
+
     /// Whether authentication or re-authentication has failed.
     #[doc(hidden)]
     pub fn has_failed(&self) -> bool {

@@ -202,7 +202,12 @@ impl Connection {
                     }
                 }
                 () = wait_for_throttle(throttled_until), if throttled_until.is_some() => self.throttled_until = None,
-                () = &mut drained, if self.closing.is_none() => self.closing = Some(CloseReason::Shutdown),
+                () = &mut drained, if self.closing.is_none() => {
+                    if self.only_authenticates() {
+                        return CloseReason::Shutdown;
+                    }
+                    self.closing = Some(CloseReason::Shutdown);
+                }
                 () = &mut tick => {
                     if let Some(reason) = self.on_tick() {
                         return reason;
@@ -212,6 +217,11 @@ impl Connection {
                 }
             }
         }
+    }
+
+    /// Whether the only work is a login. That may wait for an identity provider, and is of no use during a shutdown.
+    fn only_authenticates(&self) -> bool {
+        self.info.login.is_pending() && self.in_flight.len() == 1 && self.outbox.is_empty()
     }
 
     /// Yields to the thread's other connections, then reads any new requests so that their responses share a write with

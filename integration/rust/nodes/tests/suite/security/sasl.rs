@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 
+use goatq_integration::cluster::wait_until;
 use goatq_integration::peer::Peer;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::frame::encode_request;
@@ -68,4 +69,17 @@ fn the_broker_closes_the_connection_after_a_failure() {
     let mut peer = handshake(address, "PLAIN", 1);
     assert_eq!(log_in(&mut peer, "PLAIN", "\0ada\0secret"), (ErrorCode::IllegalSaslState, None));
     assert!(!node.log().contains("did not complete within"), "a timeout closed it instead");
+}
+
+/// The delay after a failure stands for an identity provider that hangs.
+#[test]
+fn a_stop_does_not_wait_for_a_login() {
+    let (mut node, address) = start();
+    node.kill().unwrap();
+    node.restart_with("connection.failed.authentication.delay.ms=60000").unwrap();
+    let mut peer = handshake(address, "PLAIN", 0);
+    peer.write(&frame("\0ada\0wrong")).unwrap();
+    wait_until("the login has failed", || Ok(node.log().contains("login_failed").then_some(()))).unwrap();
+    assert!(node.terminate().unwrap().success());
+    assert!(!node.log().contains("shutdown timed out"), "{}", node.log());
 }
