@@ -19,7 +19,7 @@ use tracing_subscriber::{EnvFilter, Layer, Registry, fmt, reload};
 pub(super) use dropped::report_drops;
 use flood::Limited;
 use names::LoggerNames;
-pub(super) use writer::LogWriter;
+pub(super) use writer::{LogWriter, print_banner};
 
 /// Returns the filter used when `GOATQ_LOG` has no level. openraft is restricted because it logs every heartbeat at info
 /// and every connection attempt at warn.

@@ -30,7 +30,7 @@ const START_STEP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Runs the node until it is signalled or fails. The exit code indicates whether the shutdown was clean.
 ///
-/// A node prints only through the [`LogWriter`], because a write to standard error or output may block for good.
+/// A node prints only through [`logging`], because a write to standard error or output may block for good.
 pub(super) fn run(args: &SettingsArgs) -> anyhow::Result<ExitCode> {
     let writer = LogWriter::of_process().context("failed to start the thread that writes the log")?;
     let exit_code = run_node(args, &writer).unwrap_or_else(|error| {
@@ -81,7 +81,7 @@ fn run_node(args: &SettingsArgs, writer: &LogWriter) -> anyhow::Result<ExitCode>
             tracing::info!(file = %file.display(), "loaded configuration file");
         }
         if !stop.is_cancelled() {
-            writer.print_banner(banner(&node));
+            logging::print_banner(banner(&node));
         }
         anyhow::Ok(serve(node, &stop).await)
     });

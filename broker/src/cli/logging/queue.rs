@@ -14,8 +14,6 @@ pub(super) enum Kind {
     Audit,
     /// The message of a panic or of the error that ends the process. It is kept like an audit line.
     Failure,
-    /// Text for standard output.
-    Banner,
 }
 
 #[derive(Debug)]
@@ -120,7 +118,7 @@ mod tests {
 
     #[test]
     fn lines_keep_their_order() {
-        let kinds = [Kind::Log, Kind::Audit, Kind::Banner, Kind::Log, Kind::Failure];
+        let kinds = [Kind::Log, Kind::Audit, Kind::Log, Kind::Failure];
         assert_eq!(survivors(&kinds.map(|kind| (kind, 1))), kinds.map(|kind| (kind, 0)));
     }
 

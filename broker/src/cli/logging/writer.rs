@@ -1,4 +1,4 @@
-//! The one thread that writes a node's standard error and output. Other threads only add to its queue, so a reader that
+//! The one thread that writes a node's standard error. Other threads only add to its queue, so a reader that
 //! stops cannot stall them.
 
 use std::backtrace::{Backtrace, BacktraceStatus};
@@ -53,21 +53,21 @@ impl LogWriter {
         if let Some(writer) = OF_PROCESS.get() {
             return Ok(writer.clone());
         }
-        let started = Self::start(io::stderr(), io::stdout())?;
+        let started = Self::start(io::stderr())?;
         let writer = OF_PROCESS.get_or_init(|| started);
         std::panic::set_hook(Box::new(|panic| writer.on_panic(panic)));
         goatq_cli::signals::before_exit(|| OF_PROCESS.get().into_iter().for_each(Self::flush));
         Ok(writer.clone())
     }
 
-    fn start(log: impl Write + Send + 'static, banner: impl Write + Send + 'static) -> io::Result<Self> {
+    fn start(log: impl Write + Send + 'static) -> io::Result<Self> {
         let writer = Self(Arc::default());
         let own = writer.clone();
-        std::thread::Builder::new().name("log-writer".to_owned()).spawn(move || own.run(log, banner))?;
+        std::thread::Builder::new().name("log-writer".to_owned()).spawn(move || own.run(log))?;
         Ok(writer)
     }
 
-    fn run(&self, mut log: impl Write, mut banner: impl Write) {
+    fn run(&self, mut log: impl Write) {
         let mut unreported = 0;
         loop {
             let (Line { kind, mut text, .. }, dropped) = self.next();
@@ -76,10 +76,9 @@ impl LogWriter {
             if reported > 0 {
                 add_count(&mut text, reported);
             }
-            let output: &mut dyn Write = if kind == Kind::Banner { &mut banner } else { &mut log };
-            if write_whole(output, &text).is_ok() {
+            if write_whole(&mut log, &text).is_ok() {
                 unreported -= reported;
-            } else if kind != Kind::Banner {
+            } else {
                 unreported += 1;
                 self.0.state.lock().failed += 1;
             }
@@ -103,11 +102,6 @@ impl LogWriter {
     fn push(&self, kind: Kind, text: Vec<u8>) {
         self.0.state.lock().queue.push(kind, text, MAX_QUEUED_BYTES);
         self.0.pushed.notify_one();
-    }
-
-    /// Queues text for standard output.
-    pub(in crate::cli) fn print_banner(&self, text: String) {
-        self.push(Kind::Banner, text.into_bytes());
     }
 
     /// Queues text that is no log line for standard error.
@@ -151,6 +145,14 @@ impl LogWriter {
         if !is_behind {
             self.wait_written(LAST_LINES_TIMEOUT);
         }
+    }
+}
+
+/// Writes to standard output from a thread of its own, because that may block while the log does not.
+pub(in crate::cli) fn print_banner(text: String) {
+    let print = move || write_whole(&mut io::stdout(), text.as_bytes());
+    if let Err(error) = std::thread::Builder::new().name("banner".to_owned()).spawn(print) {
+        tracing::warn!(%error, "failed to start the thread that prints the node's addresses");
     }
 }
 

@@ -102,7 +102,7 @@ impl Process {
     pub fn wait_for_log(&self) {
         let is_writing = |thread: std::fs::DirEntry| {
             let stat = std::fs::read_to_string(thread.path().join("stat")).unwrap_or_default();
-            stat.contains("(log-writer) R") || stat.contains("(log-writer) D")
+            ["(log-writer) R", "(log-writer) D", "(banner) "].iter().any(|state| stat.contains(state))
         };
         let threads = || std::fs::read_dir(format!("/proc/{}/task", self.pid.as_raw_nonzero())).into_iter().flatten();
         let start = Instant::now();

@@ -28,7 +28,7 @@ fn read_to_last(reader: impl Read) -> Vec<Value> {
 #[test]
 fn an_unread_pipe_blocks_nobody_and_its_reader_learns_what_was_dropped() {
     let (reader, pipe) = io::pipe().unwrap();
-    let writer = LogWriter::start(pipe, io::sink()).unwrap();
+    let writer = LogWriter::start(pipe).unwrap();
     let padding = "x".repeat(MAX_QUEUED_BYTES / 200);
     log_with(&writer, || {
         for _ in 0..300 {
@@ -49,7 +49,7 @@ fn an_unread_pipe_blocks_nobody_and_its_reader_learns_what_was_dropped() {
 fn a_burst_loses_nothing_even_through_a_non_blocking_socket() {
     let (reader, socket) = UnixStream::pair().unwrap();
     socket.set_nonblocking(true).unwrap();
-    let writer = LogWriter::start(socket, io::sink()).unwrap();
+    let writer = LogWriter::start(socket).unwrap();
     log_with(&writer, || {
         (0..5000).for_each(|number| tracing::info!(number, "ordinary"));
         tracing::info!(number = 5000, "last");
@@ -61,7 +61,7 @@ fn a_burst_loses_nothing_even_through_a_non_blocking_socket() {
 fn lines_that_cannot_be_written_are_counted() {
     let (reader, pipe) = io::pipe().unwrap();
     drop(reader);
-    let writer = LogWriter::start(pipe, io::sink()).unwrap();
+    let writer = LogWriter::start(pipe).unwrap();
     log_with(&writer, || (0..3).for_each(|_| tracing::info!("ordinary")));
     assert!(writer.wait_written(LONG));
     assert_eq!(writer.dropped_lines(), 3);
