@@ -31,6 +31,7 @@ impl Scheduler {
         let limit = limit?;
         if self.rules.group.sheds_oldest {
             let mut from = 0;
+            let mut is_unreadable = false;
             while self.depth(end) - self.archiving.len() as i64 > limit
                 && self.archiving.len() < MAX_ARCHIVING
                 && let Some(offset) = self.ledger.next_unfinished(from)
@@ -41,13 +42,14 @@ impl Scheduler {
                 }
                 // Only the scan can tell a job from a marker or an aborted record.
                 if !self.is_scanned(offset) {
+                    is_unreadable = self.window.unreadable.contains(offset);
                     break;
                 }
                 self.stale_entries += usize::from(self.is_indexed(offset));
                 self.archive(offset, Cause::Overflow, self.ledger.deliveries(offset), now);
             }
             // Dead letters that cannot be written must not let the backlog grow without a bound.
-            if self.archiving.len() < MAX_ARCHIVING {
+            if self.archiving.len() < MAX_ARCHIVING && !is_unreadable {
                 return None;
             }
         }

@@ -73,7 +73,7 @@ fn records_that_no_scan_has_seen_stay_unfinished_when_it_skips_them() {
         queue.produce(&["", "", ""]);
         queue.broken = 0..3_002;
         assert_eq!(queue.drain_with_probes(), [3_002]);
-        queue.scheduler.limit_depth(Some(5), queue.log_end, queue.now);
+        assert!(queue.scheduler.limit_depth(Some(5), queue.log_end, queue.now).is_some(), "producers are refused");
         if has_new_leader {
             queue.fail_over();
         }
