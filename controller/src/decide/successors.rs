@@ -50,6 +50,17 @@ pub struct IncompleteDrain {
     pub keeps_leader: bool,
 }
 
+impl IncompleteDrain {
+    fn end_of(&self, follower: i32) -> Option<i64> {
+        self.ends.iter().find(|(id, _)| *id == follower).map(|(_, end)| *end)
+    }
+
+    /// Whether a member of the ISR has records that the successor lacks.
+    pub(crate) fn has_longer_follower(&self, successor: i32, isr: &[i32]) -> bool {
+        isr.iter().any(|id| self.end_of(*id) > self.end_of(successor))
+    }
+}
+
 /// A request with the reports of the drains before it. Its JSON extends that of the request, so nodes of release 0.7
 /// send and accept it too.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -87,7 +98,7 @@ fn better_successor(cx: &Context<'_>, change: &PartitionChangeRecord, drain: &In
     if before.leader_epoch != drain.leader_epoch || change.leader < 0 || change.leader == before.leader {
         return None;
     }
-    let end_of = |id: i32| drain.ends.iter().find(|(follower, _)| *follower == id).map(|(_, end)| *end);
+    let end_of = |id: i32| drain.end_of(id);
     let isr = change.isr.as_ref().unwrap_or(&before.isr);
     // Brokers in maintenance would otherwise pass the leadership back and forth.
     let excluded = if isr.contains(&before.leader) { in_maintenance(&cx.image.configs) } else { BTreeSet::new() };

@@ -13,7 +13,7 @@ use std::{
 use futures_util::future::{BoxFuture, FutureExt, join, join_all};
 use goatq_protocol::Uuid;
 use serde::{Deserialize, Serialize};
-use tokio::sync::RwLock;
+use tokio::{sync::RwLock, time::Instant};
 
 use super::{Controller, SubmitError, calls::LeaderRequest};
 use crate::{
@@ -25,12 +25,17 @@ use crate::{
         syncs::ConfirmSyncs,
     },
     format::Gate,
+    image::MetadataImage,
     raft::guard::NodeClient,
     record::MetadataRecord,
 };
 
 /// How long a change waits for a drain. The leaders that are done hold their producers meanwhile, for at most twice this.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// For how long drains are repeated while only a follower that may not take over has the records. A forwarded request
+/// still gets its response in time.
+const REPEAT_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// Drains the partitions for at most the given time.
 type HandoverListener = Box<dyn Fn(BeginHandover, Duration) -> BoxFuture<'static, Vec<IncompleteDrain>> + Send + Sync>;
@@ -130,13 +135,19 @@ struct UnlessDeposing<C> {
     cause: HandoverCause,
     /// The partitions that need no further drain.
     drained: BTreeSet<(Uuid, i32)>,
+    may_repeat: bool,
 }
 
 impl<C: Command> Command for UnlessDeposing<C> {
     type Response = Result<C::Response, BTreeMap<u64, BeginHandover>>;
 
-    fn decide(self, cx: &mut Context<'_>) -> Decision<Self::Response> {
+    fn decide(mut self, cx: &mut Context<'_>) -> Decision<Self::Response> {
+        let drains = self.command.drains.clone();
         let Decision { records, response } = self.command.decide(cx);
+        if self.may_repeat && drops_records(cx.image, &records, &drains) {
+            // The other leaders would take records again meanwhile, so they drain again too.
+            self.drained.clear();
+        }
         let mut deposed: BTreeMap<u64, BeginHandover> = BTreeMap::new();
         for record in &records {
             if let MetadataRecord::PartitionChange(change) = record
@@ -162,6 +173,19 @@ impl<C: Command> Command for UnlessDeposing<C> {
         }
         Decision::unchanged(Err(deposed))
     }
+}
+
+/// Whether a new leader lacks records that an in-sync follower has.
+fn drops_records(image: &MetadataImage, records: &[MetadataRecord], drains: &[IncompleteDrain]) -> bool {
+    let drains: BTreeMap<_, _> = drains.iter().map(|it| ((it.topic_id, it.partition), it)).collect();
+    records.iter().any(|record| {
+        let MetadataRecord::PartitionChange(change) = record else { return false };
+        let Some(drain) = drains.get(&(change.topic_id, change.partition_id)) else { return false };
+        let before = image.topics.by_id(&change.topic_id).and_then(|topic| topic.partition(change.partition_id));
+        before.is_some_and(|it| {
+            change.leader >= 0 && change.leader != it.leader && drain.has_longer_follower(change.leader, &it.isr)
+        })
+    })
 }
 
 impl Controller {
@@ -198,7 +222,7 @@ impl Controller {
             drop(self.running.handovers.order.write().await);
             let mut passed_over = PassedOver::new();
             let command = AfterDrain { request: command_without(&passed_over), drains: Vec::new() };
-            let mut change = UnlessDeposing { command, cause, drained: BTreeSet::new() };
+            let mut change = UnlessDeposing { command, cause, drained: BTreeSet::new(), may_repeat: false };
             let mut deposed = match self.submit_once_formed(change.clone()).await? {
                 Ok(response) => return Ok((response, passed_over)),
                 Err(deposed) => deposed,
@@ -206,12 +230,15 @@ impl Controller {
             let controller = self.clone();
             // Producers now wait for the change, so it goes on even if the caller gives up.
             let task = tokio::spawn(async move {
+                let started = Instant::now();
                 loop {
                     let place = controller.running.handovers.order.read().await;
                     let all =
                         join_all(deposed.iter().map(|(leader, request)| controller.drain(*leader, request))).await;
                     for (request, reports) in deposed.values().zip(all) {
-                        change.drained.extend(request.0.iter().map(|it| (it.topic_id, it.partition)));
+                        let drained: BTreeSet<_> = request.0.iter().map(|it| (it.topic_id, it.partition)).collect();
+                        change.command.drains.retain(|it| !drained.contains(&(it.topic_id, it.partition)));
+                        change.drained.extend(drained);
                         passed_over.extend(declined(request, cause, reports.as_deref()));
                         // An election that takes place is for the preferred replica alone.
                         if cause == HandoverCause::Departure {
@@ -219,6 +246,7 @@ impl Controller {
                         }
                     }
                     change.command.request = command_without(&passed_over);
+                    change.may_repeat = started.elapsed() < REPEAT_TIMEOUT;
                     // The first poll queues the command.
                     match join(controller.submit_here(change.clone()), async move { drop(place) }).await.0? {
                         Ok(response) => return Ok((response, passed_over)),

@@ -35,13 +35,14 @@ const PRODUCE_INTERVAL: Duration = Duration::from_millis(40);
 /// A name, whether the controller restores preferred leaders, and the change.
 type Script = (&'static str, bool, fn(&mut Run) -> Result<(), String>);
 
-pub(super) const SCRIPTS: [Script; 6] = [
+pub(super) const SCRIPTS: [Script; 7] = [
     ("a stop beside a lagging follower", false, stop),
     ("maintenance beside a lagging follower", false, maintain),
     ("a leader is removed beside a lagging follower", false, |run| reassign_away(run, vec![LAGGING, COMPLETE])),
     ("a leader is replaced beside a lagging follower", false, |run| reassign_away(run, vec![LAGGING, COMPLETE, VOTER])),
     ("an operator's election of a lagging follower", false, operator_election),
     ("an automatic election of a lagging follower", true, automatic_election),
+    ("only a lagging follower keeps its replica", false, reassign_to_lagging),
 ];
 
 pub(super) fn run((name, restores_leaders, change): Script, seed: u64, options: Options) -> (Report, String) {
@@ -104,6 +105,18 @@ fn maintain(run: &mut Run) -> Result<(), String> {
 fn reassign_away(run: &mut Run, replicas: Vec<i32>) -> Result<(), String> {
     reassign(run, replicas)?;
     await_successor(run)
+}
+
+fn reassign_to_lagging(run: &mut Run) -> Result<(), String> {
+    let shared = run.shared.clone();
+    let mut client = run.new_client();
+    run.sim.client("operator", async move {
+        mover::reassign(&shared, &mut client, (LOAD, 0), vec![LAGGING]).await;
+        Ok(())
+    });
+    run.pause(3_000)?;
+    run.sim.release(host(LEADER), host(LAGGING));
+    run.reach("the only replica leads", |run| leader_of(run) == LAGGING)
 }
 
 fn operator_election(run: &mut Run) -> Result<(), String> {
