@@ -202,12 +202,10 @@ impl Connection {
                     }
                 }
                 () = wait_for_throttle(throttled_until), if throttled_until.is_some() => self.throttled_until = None,
-                () = &mut drained, if self.closing.is_none() => {
-                    if self.only_authenticates() {
-                        return CloseReason::Shutdown;
-                    }
-                    self.closing = Some(CloseReason::Shutdown);
-                }
+                () = &mut drained, if self.closing.is_none() => match self.only_authenticates() {
+                    true => return CloseReason::Shutdown,
+                    false => self.closing = Some(CloseReason::Shutdown),
+                },
                 () = &mut tick => {
                     if let Some(reason) = self.on_tick() {
                         return reason;

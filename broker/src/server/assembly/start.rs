@@ -225,6 +225,7 @@ pub(super) async fn start_until(
     };
     let starting = StartupContext { stop, ..context? };
     let Some(own_hosts) = starting.stop.run_until_cancelled(hosts::start(&starting)).await else { return Ok(None) };
+    super::renewals::watch(&starting);
     let running = start_all(options, StartupContext { own_hosts, ..starting }).await?;
     guard.disarm();
     Ok(running)
@@ -232,7 +233,6 @@ pub(super) async fn start_until(
 
 async fn start_all(options: NodeOptions, mut starting: StartupContext) -> Result<Option<RunningNode>, StartError> {
     let initial_config = starting.config.current();
-    super::renewals::watch(&starting);
     let http = start_http(&starting).await?;
     super::schemas::check_port(&starting).await.and_then(|()| super::sqs::check_port(&starting))?;
     check_directories(&starting, options.disk.clone()).await?;
