@@ -116,7 +116,7 @@ mod tests {
             move || [gate.wait(), gate.wait()]
         };
         let inline = block.clone();
-        background.spawn(async move { drop(inline()) });
+        background.spawn(async move { _ = inline() });
         workers.spawn_on(0, async move { drop(tokio::task::spawn_blocking(block).await) });
         gate.wait();
         cancel.cancel();
