@@ -76,7 +76,8 @@ fn under_a_new_leader_only_an_ordered_queue_waits_for_an_unreadable_job() {
 #[test]
 fn a_corrupt_batch_on_the_disk_holds_back_no_other_job() {
     let (mut node, cli, _) = start();
-    cli.ok("topic alter t -c local.retention.bytes=-2");
+    // The node would repair the batch from an uploaded copy.
+    cli.ok("topic alter t -c remote.log.copy.disable=true -c local.retention.bytes=-2");
     for job in ["a1", "b-damaged", "c1", "d1"] {
         send(&cli, job, 0);
     }
