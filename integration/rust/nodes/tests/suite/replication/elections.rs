@@ -82,5 +82,5 @@ fn an_election_and_a_reassignment_wait_a_limited_time_for_the_leader_to_drain() 
         .unwrap();
         assert!(started.elapsed() >= Duration::from_millis(least_ms), "broker {old} did not drain");
     }
-    assert!(cluster.nodes.iter().any(|node| node.log().contains("has not drained them in time")));
+    assert!(cluster.nodes.iter().any(|node| node.log().contains("did not catch up before the leadership")));
 }
