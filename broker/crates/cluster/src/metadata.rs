@@ -6,3 +6,4 @@ pub mod apply;
 mod opening;
 pub mod plan;
 pub mod reconcile;
+pub mod vain_waits;

@@ -9,8 +9,6 @@
 mod node;
 pub mod profile;
 pub mod schemas;
-mod vain_waits;
 pub mod working_memory;
 
 pub use node::*;
-pub use vain_waits::VainWaits;

@@ -32,7 +32,6 @@ use goatq_runtime::threads::offload::{DecompressionSlots, Offload};
 use goatq_runtime::throttle::Throttles;
 
 use crate::schemas::Schemas;
-use crate::vain_waits::VainWaits;
 use goatq_coordinator_host::group::GroupCoordinator;
 use goatq_coordinator_host::producer_ids::ProducerIds;
 use goatq_coordinator_host::share::ShareCoordinator;
@@ -96,8 +95,6 @@ pub struct Node {
     pub listing_slots: Arc<tokio::sync::Semaphore>,
     #[doc(hidden)]
     pub applied: AppliedMetadata,
-    #[doc(hidden)]
-    pub vain_waits: VainWaits,
     #[doc(hidden)]
     pub loggers: Loggers,
     /// Limits the lines that every retry of a request would log.

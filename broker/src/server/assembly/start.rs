@@ -511,7 +511,6 @@ fn node(
         audit: starting.audit.clone(),
         certificates: starting.certificates.clone(),
         lost_brokers: lost,
-        vain_waits: Default::default(),
         throttles: Arc::new(throttles(&initial_config)),
         quotas: starting.quotas.clone(),
         access: starting.access.clone(),

@@ -132,7 +132,7 @@ const UNFINISHED: &[&str] = &["TODO", "FIXME", "XXX", "todo!(", "unimplemented!(
 /// for all that are not named.
 const LAYERS: &[(&str, &str)] = &[
     ("broker/src/", "main lib compat cli server"),
-    ("broker/crates/node/src/", "lib profile node schemas vain_waits working_memory"),
+    ("broker/crates/node/src/", "lib profile node schemas working_memory"),
     ("broker/crates/cluster/src/", "lib tiering replica *"),
     ("broker/crates/partition/src/", "lib compat * producer_memory remote fetch replication"),
     ("broker/crates/runtime/src/", "lib compat telemetry *"),

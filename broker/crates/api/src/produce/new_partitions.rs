@@ -42,7 +42,7 @@ pub(super) async fn wait(cx: &RequestContext, request: &ProduceRequest) {
     let now = cx.node.clock.monotonic();
     let waited = now.saturating_sub(started).min(NEW_TOPIC_TIMEOUT);
     let missing: Vec<u64> = awaited(cx, request).map(|topic| topic.key).collect();
-    cx.node.vain_waits.record(&missing, waited, now);
+    cx.node.applied.vain_waits().record(&missing, waited, now);
 }
 
 async fn until_settled(cx: &RequestContext, request: &ProduceRequest) {
@@ -84,7 +84,7 @@ fn examine(cx: &RequestContext, topic: &TopicProduceData) -> Option<Awaited> {
     let mut hasher = DefaultHasher::new();
     (&topic.name, topic.topic_id, known.map(|known| (known.id, known.partition_count()))).hash(&mut hasher);
     let key = hasher.finish();
-    cx.node.vain_waits.may_wait(key, cx.node.clock.monotonic()).then_some(Awaited { absence, key })
+    cx.node.applied.vain_waits().may_wait(key, cx.node.clock.monotonic()).then_some(Awaited { absence, key })
 }
 
 /// Returns `None` if the broker leads the partition, or has a reason to refuse it.

@@ -8,6 +8,7 @@ use goatq_controller::image::MetadataImage;
 use goatq_protocol::Uuid;
 use tokio::sync::watch;
 
+use super::vain_waits::VainWaits;
 use crate::pauses::Pauses;
 
 /// There is no point in waiting longer, because the client retries.
@@ -29,12 +30,13 @@ pub struct AppliedMetadata {
     images: watch::Receiver<Arc<MetadataImage>>,
     disk_work: watch::Receiver<Option<DiskWork>>,
     pauses: Pauses,
+    vain_waits: Arc<VainWaits>,
 }
 
 impl AppliedMetadata {
     /// Creates a handle that tracks `images`.
     pub fn new(images: watch::Receiver<Arc<MetadataImage>>) -> Self {
-        Self { images, disk_work: watch::channel(None).1, pauses: Pauses::default() }
+        Self { images, disk_work: watch::channel(None).1, pauses: Pauses::default(), vain_waits: Arc::default() }
     }
 
     pub(super) fn with_disk_work(self, disk_work: watch::Receiver<Option<DiskWork>>) -> Self {
@@ -44,6 +46,12 @@ impl AppliedMetadata {
     /// Returns what tells whether a pause of this process may have outdated the image.
     pub fn pauses(&self) -> &Pauses {
         &self.pauses
+    }
+
+    /// Returns the topics that did not arrive while producers waited for them.
+    #[doc(hidden)]
+    pub fn vain_waits(&self) -> &VainWaits {
+        &self.vain_waits
     }
 
     /// Returns whether logs are still being created or deleted.
