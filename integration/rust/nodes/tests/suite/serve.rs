@@ -303,7 +303,7 @@ fn unknown_config_is_rejected_with_a_suggestion() {
 fn a_stop_lets_an_sqs_call_finish() {
     let address = format!("127.0.0.1:{}", free_port().unwrap());
     let node = Node::start(&[&format!("sqs.listener={address}")]).unwrap();
-    let mut call = TcpStream::connect(&address).unwrap();
+    let mut call = wait_until("the port is open", || Ok(TcpStream::connect(&address).ok())).unwrap();
     call.set_read_timeout(Some(CLIENT_TIMEOUT)).unwrap();
     let head = "POST / HTTP/1.1\r\nHost: localhost\r\nX-Amz-Target: AmazonSQS.ListQueues\r\nContent-Length: 2";
     write!(call, "{head}\r\nContent-Type: application/x-amz-json-1.0\r\nExpect: 100-continue\r\n\r\n").unwrap();
