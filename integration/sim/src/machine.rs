@@ -67,6 +67,8 @@ pub(super) struct State {
     pub(super) has_second_disk: bool,
     seeds: StdRng,
     pub(super) incarnation: u32,
+    /// Whether a start is under way. Such a node may already run its tasks, but the checks cannot see it.
+    pub(super) is_starting: bool,
     running: Option<Running>,
     pub(super) operator: OperatorState,
     pub(super) store: Option<FaultyStore>,
@@ -82,6 +84,7 @@ impl State {
             has_second_disk: false,
             seeds,
             incarnation: 0,
+            is_starting: false,
             running: None,
             operator: OperatorState::default(),
             store: None,
@@ -234,10 +237,12 @@ impl Machine {
         }
         let is_failed = self.is_poisoned();
         let store = self.state.lock().store.clone();
+        self.state.lock().is_starting = true;
         let started = match store {
             Some(store) => RunningNode::start_with_store(self.options()?, Arc::new(store)).await,
             None => RunningNode::start(self.options()?).await,
         };
+        self.state.lock().is_starting = false;
         let node = match started {
             Ok(node) => node,
             Err(error) if is_failed || self.disk_status().allows_start_failure() => {
@@ -315,6 +320,7 @@ impl Machine {
     /// Applies a crash to the disk. The caller must drop the node's tasks.
     pub fn crash(&self, kind: CrashKind) {
         let mut state = self.state.lock();
+        state.is_starting = false;
         state.running = None;
         state.update_disk_status();
         state.disk = match kind {

@@ -5,6 +5,7 @@ use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use goatq_controller::image::ConfigResource;
@@ -14,6 +15,7 @@ use crate::clients::combined::configs::RETENTION;
 use crate::clients::combined::table::TABLE;
 use crate::clients::combined::{Account, Ledger};
 use crate::clock::wall_ms_at;
+use crate::machine::Machine;
 use goatq_traffic::checks::transactions::read_committed;
 use goatq_traffic::checks::{Replica, Replicas};
 use goatq_traffic::history::{PartitionKey, Value};
@@ -28,26 +30,42 @@ pub(crate) struct RemovedByRule {
     now: Rc<Cell<Duration>>,
     /// The times at which each partition's log end offset grew, as far as retention has not passed them.
     ends: BTreeMap<PartitionKey, VecDeque<(i64, i64)>>,
+    machines: Vec<Arc<Machine>>,
+    /// For each node that is starting, the shortest retention since that start began. The node may have been cut off
+    /// with any of them. A retention from before its start excuses nothing.
+    starting_retentions: BTreeMap<i32, i64>,
 }
 
 impl RemovedByRule {
-    pub(crate) fn new(ledger: Rc<Ledger>, now: Rc<Cell<Duration>>) -> Self {
-        Self { ledger, now, ends: BTreeMap::new() }
+    pub(crate) fn new(ledger: Rc<Ledger>, now: Rc<Cell<Duration>>, machines: Vec<Arc<Machine>>) -> Self {
+        Self { ledger, now, ends: BTreeMap::new(), machines, starting_retentions: BTreeMap::new() }
     }
 
-    /// Allows what the shortest retention that any node knows of removes. Timestamps are append times.
+    /// Returns the shortest retention that any node knows of.
+    fn shortest_retention(&mut self, nodes: &[NodeView], topic: &str) -> Option<i64> {
+        // A broker publishes its image only after its replicas have got the new configs.
+        let images = nodes.iter().flat_map(|view| [view.node.image(), view.node.controller().image()]);
+        let resource = ConfigResource::topic(topic);
+        let visible = images.filter_map(|image| image.configs.value(&resource, RETENTION)?.parse::<i64>().ok()).min();
+        for machine in &self.machines {
+            let earlier = self.starting_retentions.remove(&machine.id);
+            if machine.state.lock().is_starting {
+                self.starting_retentions.extend(earlier.into_iter().chain(visible).min().map(|ms| (machine.id, ms)));
+            }
+        }
+        self.starting_retentions.values().copied().chain(visible).min()
+    }
+
+    /// Allows what the shortest retention removes. Timestamps are append times.
     fn apply_retention(&mut self, nodes: &[NodeView], key: &PartitionKey, now_ms: i64) {
+        let retention_ms = self.shortest_retention(nodes, &key.0);
         let ends = self.ends.entry(key.clone()).or_default();
         let replicas = || nodes.iter().filter_map(|view| view.node.partitions().get(&key.0, key.1));
         let end = replicas().map(|replica| replica.log_end_offset()).max().unwrap_or(0);
         if ends.back().is_none_or(|(_, last)| end != *last) {
             ends.push_back((now_ms, end));
         }
-        // A broker publishes its image only after its replicas have got the new configs.
-        let images = nodes.iter().flat_map(|view| [view.node.image(), view.node.controller().image()]);
-        let resource = ConfigResource::topic(&key.0);
-        let retentions = images.filter_map(|image| image.configs.value(&resource, RETENTION)?.parse::<i64>().ok());
-        let Some(retention_ms) = retentions.min() else { return };
+        let Some(retention_ms) = retention_ms else { return };
         while let Some((_, end)) = ends.pop_front_if(|(time_ms, _)| *time_ms <= now_ms - retention_ms + SAMPLING_MS) {
             self.ledger.allow_removal(key, end, now_ms);
         }

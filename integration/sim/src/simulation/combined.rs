@@ -152,7 +152,8 @@ impl CombinedRun {
         }
         // A full disk purges deleted topics.
         simulation.disks.may_fill = !has(Feature::Undelete);
-        simulation.invariants.push(Box::new(RemovedByRule::new(ledger.clone(), simulation.now.clone())));
+        let removals = RemovedByRule::new(ledger.clone(), simulation.now.clone(), simulation.machines.clone());
+        simulation.invariants.push(Box::new(removals));
         if has(Feature::Damage) {
             simulation.damage = Some(Schedule::new(simulation.rng.random(), ledger.partitions()));
             simulation.invariants.push(Box::new(NothingGivenUp::new(shared.clone()).with_retention()));
