@@ -71,7 +71,7 @@ fn under_load(run: &mut Run, change: fn(&mut Run) -> Result<(), String>) -> Resu
     require(end_of(run, LAGGING) < end_of(run, COMPLETE), "one follower lacks acknowledged records")?;
 
     change(run)?;
-    run.sim.release(host(LEADER), host(LAGGING));
+    release(run)?;
     producer.await_more(run, 3)?;
     producer.is_stopping.set(true);
     run.reach("the producer has stopped", |_| Rc::strong_count(&producer) == 1)?;
@@ -86,6 +86,17 @@ fn under_load(run: &mut Run, change: fn(&mut Run) -> Result<(), String>) -> Resu
         .acked
         .insert((LOAD.to_owned(), 0), producer.acknowledged.take().into_iter().collect());
     finish(run)
+}
+
+/// Ends the stall once the lagging follower knows the current leader. If it still followed the old one, the records in
+/// flight would hide a wrong choice.
+fn release(run: &mut Run) -> Result<(), String> {
+    run.reach("the lagging follower has applied the leader", |run| {
+        let applied = run.replica(LAGGING, LOAD).map(|it| it.leader());
+        applied == run.assignment(LOAD).map(|it| (it.leader, it.leader_epoch))
+    })?;
+    run.sim.release(host(LEADER), host(LAGGING));
+    Ok(())
 }
 
 fn stop(run: &mut Run) -> Result<(), String> {
@@ -115,7 +126,7 @@ fn reassign_to_lagging(run: &mut Run) -> Result<(), String> {
         Ok(())
     });
     run.pause(3_000)?;
-    run.sim.release(host(LEADER), host(LAGGING));
+    release(run)?;
     run.reach("the only replica leads", |run| leader_of(run) == LAGGING)
 }
 
@@ -128,14 +139,14 @@ fn operator_election(run: &mut Run) -> Result<(), String> {
     }
     ensure(refusal == ErrorCode::PreferredLeaderNotAvailable.code(), "the election has failed otherwise")?;
     require(is_lagging_in_sync(run), "the preferred replica is in sync")?;
-    run.sim.release(host(LEADER), host(LAGGING));
+    release(run)?;
     ensure(elect(run)? == 0, "a replica that has caught up was not elected")
 }
 
 fn automatic_election(run: &mut Run) -> Result<(), String> {
     reassign(run, vec![LAGGING, LEADER, COMPLETE])?;
     run.reach("the election is due", |run| has_logged("put off the election") || leader_of(run) != LEADER)?;
-    run.sim.release(host(LEADER), host(LAGGING));
+    release(run)?;
     run.reach("the preferred replica leads", |run| leader_of(run) == LAGGING)
 }
 
