@@ -51,7 +51,8 @@ impl Responses {
         now: Duration,
         now_ms: i64,
     ) {
-        if requested.offset < 0 || partition.is_blocked() {
+        let is_deferred = self.is_deferred(&(partition.topic_id(), partition.index()));
+        if requested.offset < 0 || is_deferred || partition.is_blocked() {
             return;
         }
         if data.error_code == ErrorCode::OffsetMovedToTieredStorage.code() {
