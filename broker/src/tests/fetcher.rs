@@ -9,7 +9,7 @@ use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, TryFutureExt};
 use goatq_cluster::dialer::NodeDialer;
 use goatq_cluster::lost::LostBrokers;
-use goatq_cluster::peers::{LeaderConnection, LeaderStream, PeerConfig, PeerError, Peers, TcpPeers};
+use goatq_cluster::peers::{LeaderConnection, PeerConfig, PeerError, Peers, TcpPeers};
 use goatq_cluster::replica::fetcher::assignment::ReplicaFetchers;
 use goatq_cluster::replica::fetcher::{FetcherConfig, FetcherParts, Followed, LeaderFetcher};
 use goatq_controller::decide::brokers::RegisterBroker;
@@ -25,7 +25,6 @@ use goatq_protocol::Uuid;
 use goatq_protocol::message::fetch::{FetchRequest, FetchResponse};
 use goatq_protocol::record::{BatchBuilder, BatchOptions, NewRecord};
 use goatq_rpc::fetch_ahead::SyncingPartition;
-use goatq_rpc::fetch_stream::FetchStreamRequest;
 use goatq_runtime::purgatory::Purgatory;
 use goatq_runtime::threads::offload::Offload;
 use goatq_runtime::threads::workers::Workers;
@@ -440,14 +439,6 @@ impl LeaderConnection for CountingConnection {
             self.requested.send_modify(|requested| *requested += 1);
         }
         self.connection.fetch(request, syncing, interrupt)
-    }
-
-    fn supports_streams(&mut self) -> BoxFuture<'_, Result<bool, PeerError>> {
-        self.connection.supports_streams()
-    }
-
-    fn stream(&mut self, request: FetchStreamRequest) -> BoxFuture<'_, Result<LeaderStream<'_>, PeerError>> {
-        self.connection.stream(request)
     }
 
     fn extend_timeout(&mut self, factor: u32) {

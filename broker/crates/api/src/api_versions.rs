@@ -1,17 +1,14 @@
 //! ApiVersions (key 18, versions 0-5): reports the supported API versions and the cluster's features.
 //!
 //! KIP-511 (client software names, response to unknown versions), KIP-584 (features), KIP-1242 (detecting a client that
-//! reached the wrong cluster or node). The version list is derived from the API table. Other brokers also get
-//! FetchStream.
+//! reached the wrong cluster or node). The version list is derived entirely from the API table.
 
 use goatq_controller::feature::{ELIGIBLE_LEADER_REPLICAS_VERSION, FeatureRange, METADATA_VERSION, SupportedFeatures};
 use goatq_controller::format::FORMAT_FEATURE;
-use goatq_net::service::Peer;
 use goatq_protocol::message::api_versions::{
     ApiVersion, ApiVersionsRequest, ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey,
 };
 use goatq_protocol::{ErrorCode, KafkaApi};
-use goatq_rpc::{fetch_stream, stream_progress};
 use goatq_runtime::telemetry::clients::ClientSoftware;
 
 use super::{RequestContext, table};
@@ -69,18 +66,8 @@ pub(crate) async fn handle(cx: &RequestContext, request: ApiVersionsRequest) -> 
         .chain([(FORMAT_FEATURE.into(), image.features.format_level()), (ELIGIBLE_LEADER_REPLICAS_VERSION.into(), 1)])
         .map(|(name, level)| FinalizedFeatureKey { name, max_version_level: level, min_version_level: level })
         .collect();
-    let apis = table::all().iter().filter(|api| !on_controller || api.is_on_controllers());
-    let mut api_keys: Vec<_> = apis.map(version).collect();
-    if !on_controller && cx.peer() == Peer::Node {
-        let api_key = KafkaApi::Envelope.code();
-        api_keys.push(ApiVersion {
-            api_key,
-            min_version: fetch_stream::VERSION,
-            max_version: stream_progress::VERSION,
-        });
-    }
     ApiVersionsResponse {
-        api_keys,
+        api_keys: table::all().iter().filter(|api| !on_controller || api.is_on_controllers()).map(version).collect(),
         supported_features,
         finalized_features_epoch: image.applied_index,
         finalized_features,

@@ -17,7 +17,6 @@ mod memory;
 mod rack;
 mod read;
 mod response;
-mod stream;
 
 use std::time::Duration;
 
@@ -25,26 +24,23 @@ use bytestring::ByteString;
 use goatq_auth::quotas::QuotaType;
 use goatq_cluster::replica::in_sync::LAG_CHECKS;
 use goatq_controller::image::AclOperation;
-use goatq_net::{CloseReason, Outcome, Reply};
+use goatq_net::{Outcome, Reply};
 use goatq_partition::fetch::planner::Isolation;
 use goatq_partition::fetch::session::{
-    FINAL_EPOCH, Finished, Kind, NO_SESSION, Owner, PartitionKey, Position, SessionError, SessionPartition,
-    SessionRequest, TopicKey,
+    FINAL_EPOCH, Kind, NO_SESSION, Owner, PartitionKey, Position, SessionError, SessionPartition, SessionRequest,
+    TopicKey,
 };
 use goatq_protocol::message::fetch::{FetchRequest, FetchResponse};
 use goatq_protocol::{ErrorCode, KafkaApi};
 use goatq_rpc::fetch_ahead::SyncingPartition;
 use goatq_runtime::budget::Charge;
 use goatq_runtime::telemetry::metrics::requests::Fetcher;
-use goatq_storage::log::FileRange;
 
 use super::{RequestContext, Stopwatch};
 use follower::FollowerReport;
-pub(super) use follower::record_progress;
 use memory::FetchMemory;
 use read::{FetchOperation, FetchParams, Follower};
 use response::PartitionResult;
-pub(super) use stream::StreamState;
 
 /// First version with fetch sessions.
 const SESSIONS_VERSION: i16 = 7;
@@ -67,45 +63,21 @@ pub(crate) async fn handle(cx: RequestContext, request: FetchRequest, watch: Sto
 
 /// Serves a fetch. `syncing` lists the partitions for which a follower acknowledges less than its fetch offset.
 pub(super) async fn serve(cx: &RequestContext, request: FetchRequest, syncing: &[SyncingPartition]) -> Outcome {
-    match respond(cx, request, syncing, None).await {
-        Ok(Served { response, files, charge, cold }) => match cx.reply_with_files(&response, files, charge) {
-            Outcome::Reply(reply) => Outcome::Reply(Reply { cold, ..reply }),
-            other => other,
-        },
-        Err(reason) => Outcome::Close(reason),
-    }
-}
-
-/// A response that has yet to be encoded.
-#[derive(Default)]
-pub(super) struct Served {
-    pub(super) response: FetchResponse,
-    pub(super) files: Vec<FileRange>,
-    pub(super) charge: Option<Charge>,
-    cold: bool,
-}
-
-/// Returns the time for which a request may wait.
-pub(super) fn max_wait(ms: i32) -> Duration {
-    Duration::from_millis(u64::try_from(ms).unwrap_or(0)).min(MAX_WAIT)
-}
-
-/// Builds the response to a fetch, or one part of a `stream`.
-pub(super) async fn respond(
-    cx: &RequestContext,
-    request: FetchRequest,
-    syncing: &[SyncingPartition],
-    mut stream: Option<&mut StreamState>,
-) -> Result<Served, CloseReason> {
     let (replica_id, replica_epoch) = match cx.api_version {
         REPLICA_STATE_VERSION.. => (request.replica_state.replica_id, request.replica_state.replica_epoch),
         _ => (request.replica_id, -1),
     };
     let quota_bytes = || if replica_id < 0 { cx.fetch_quota_bytes() } else { i32::MAX };
     let is_follower = replica_id >= 0 && cx.may_on_cluster(AclOperation::ClusterAction);
+    if is_follower && cx.node.image().brokers.get(replica_id).is_some() {
+        cx.node.lost_brokers.record_fetch(replica_id);
+    }
     let memory = FetchMemory::new(cx, is_follower);
-    let mut max_wait = max_wait(request.max_wait_ms);
-    let wait_lease = memory.lease_wait(request.topics.iter().map(|topic| topic.partitions.len()).sum())?;
+    let mut max_wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0)).min(MAX_WAIT);
+    let wait_lease = match memory.lease_wait(request.topics.iter().map(|topic| topic.partitions.len()).sum()) {
+        Ok(lease) => lease,
+        Err(reason) => return Outcome::Close(reason),
+    };
     if wait_lease.is_none() {
         tokio::time::sleep(std::mem::take(&mut max_wait).min(POLL_DELAY)).await;
     }
@@ -121,57 +93,43 @@ pub(super) async fn respond(
     };
     let now = cx.node.clock.monotonic();
     let rack = client_rack(cx, params, &request);
-    let report = match &mut stream {
-        Some(stream) if stream.has_begun() => FollowerReport::awaiting(stream.take_awaited_high_watermarks()),
-        _ if params.follower.is_some() => {
-            if is_follower && cx.node.image().brokers.get(replica_id).is_some() {
-                cx.node.lost_brokers.record_fetch(replica_id);
-            }
-            // Keeps the followers of idle partitions from appearing to lag when the next record arrives.
-            let interval = cx.node.config.current().replication.max_lag / LAG_CHECKS;
-            cx.node.fetch.wake_all_every(interval, request.session_id, now);
-            FollowerReport::new(&request, syncing)
-        }
-        _ => FollowerReport::default(),
-    };
+    let report = params.follower.map(|_| FollowerReport::new(&request, syncing)).unwrap_or_default();
+    if params.follower.is_some() {
+        // Keeps the followers of idle partitions from appearing to lag when the next record arrives.
+        let interval = cx.node.config.current().replication.max_lag / LAG_CHECKS;
+        cx.node.fetch.wake_all_every(interval, request.session_id, now);
+    }
     let session =
         match cx.node.fetch.begin(session_request(cx.api_version, is_follower, params.isolation, request), now) {
             Ok(session) => session,
-            Err(error) => return Ok(session_error(error)),
+            Err(error) => return session_error_reply(cx, error),
         };
     let kind = session.kind;
-    let mut operation = FetchOperation::new(cx, &memory, params, rack, (report, stream.as_deref()), session);
+    let mut operation = FetchOperation::new(cx, &memory, params, rack, report, session);
     let (results, charge) = collect(&mut operation, quota_bytes).await;
     let watch = operation.watch;
     let owner = if matches!(kind, Kind::New { .. }) { memory.session_owner() } else { Owner::default() };
-    let summaries = response::summarize(&results);
-    let finished = match cx.node.fetch.finish_for(owner, kind, &summaries, watch, cx.node.clock.monotonic()) {
-        Ok(finished) => finished,
-        Err(error) => return Ok(session_error(error)),
-    };
-    if let Some(stream) = stream {
-        stream.on_part(&results, &finished.include);
+    let finished =
+        cx.node.fetch.finish_for(owner, kind, &response::summarize(&results), watch, cx.node.clock.monotonic());
+    match finished {
+        Ok(finished) => {
+            // Follower fetches are never marked cold, because a lagging replica must catch up quickly.
+            let cold = params.follower.is_none() && results.iter().any(|(_, result)| result.records.is_from_disk());
+            let throttle_time_ms = match params.follower {
+                Some(_) => 0,
+                None => cx.record_quota_usage(KafkaApi::Fetch, QuotaType::Consumed, || {
+                    results.iter().map(|(_, result)| result.records.len()).sum()
+                }),
+            };
+            let (response, files) = response::response(cx, results, &finished);
+            let response = FetchResponse { throttle_time_ms, ..response };
+            match cx.reply_with_files(&response, files, charge) {
+                Outcome::Reply(reply) => Outcome::Reply(Reply { cold, ..reply }),
+                other => other,
+            }
+        }
+        Err(error) => session_error_reply(cx, error),
     }
-    Ok(Served { charge, ..served(cx, params, results, &finished) })
-}
-
-/// Builds the response, and charges a consumer's quota.
-fn served(
-    cx: &RequestContext,
-    params: FetchParams,
-    results: Vec<(SessionPartition, PartitionResult)>,
-    finished: &Finished,
-) -> Served {
-    // Follower fetches are never marked cold, because a lagging replica must catch up quickly.
-    let cold = params.follower.is_none() && results.iter().any(|(_, result)| result.records.is_from_disk());
-    let throttle_time_ms = match params.follower {
-        Some(_) => 0,
-        None => cx.record_quota_usage(KafkaApi::Fetch, QuotaType::Consumed, || {
-            results.iter().map(|(_, result)| result.records.len()).sum()
-        }),
-    };
-    let (response, files) = response::response(cx, results, finished);
-    Served { response: FetchResponse { throttle_time_ms, ..response }, files, charge: None, cold }
 }
 
 /// Waits for records and loads them.
@@ -209,14 +167,13 @@ fn isolation(replica_id: i32, level: i8) -> Isolation {
     }
 }
 
-fn session_error(error: SessionError) -> Served {
+fn session_error_reply(cx: &RequestContext, error: SessionError) -> Outcome {
     let code = match error {
         SessionError::NotFound => ErrorCode::FetchSessionIdNotFound,
         SessionError::InvalidEpoch => ErrorCode::InvalidFetchSessionEpoch,
         SessionError::TopicIdMismatch => ErrorCode::FetchSessionTopicIdError,
     };
-    let response = FetchResponse { error_code: code.code(), session_id: NO_SESSION, ..FetchResponse::default() };
-    Served { response, ..Served::default() }
+    cx.reply(&FetchResponse { error_code: code.code(), session_id: NO_SESSION, ..FetchResponse::default() })
 }
 
 fn session_request(version: i16, privileged: bool, isolation: Isolation, request: FetchRequest) -> SessionRequest {

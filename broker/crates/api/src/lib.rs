@@ -50,7 +50,6 @@ pub(crate) mod end_txn;
 pub(crate) mod expire_delegation_token;
 pub(crate) mod fetch;
 mod fetch_ahead;
-mod fetch_stream;
 pub(crate) mod find_coordinator;
 pub mod forward;
 pub(crate) mod get_telemetry_subscriptions;
@@ -92,7 +91,6 @@ pub(crate) mod share_acknowledge;
 pub(crate) mod share_fetch;
 pub(crate) mod share_group_describe;
 pub(crate) mod share_group_heartbeat;
-mod stream_progress;
 pub(crate) mod streams_group_describe;
 pub(crate) mod streams_group_heartbeat;
 pub(crate) mod streams_group_topology_description_update;
@@ -115,7 +113,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use bytestring::ByteString;
-use futures_util::stream::{self, BoxStream, StreamExt};
 use goatq_auth::quotas::QuotaType;
 use goatq_net::service::Peer;
 use goatq_net::{Chunk, CloseReason, ConnectionInfo, Outcome, Reply, Service, Started};
@@ -203,17 +200,7 @@ impl RequestContext {
     /// Encodes `response` as a reply whose zero-copy parts are sent from `files`, in order. `charge` is the reply's
     /// share of the response memory budget.
     fn reply_with_files<R: Response>(&self, response: &R, files: Vec<FileRange>, charge: Option<Charge>) -> Outcome {
-        self.reply_as(self.api_version, response, files, charge)
-    }
-
-    fn reply_as<R: Response>(
-        &self,
-        version: i16,
-        response: &R,
-        files: Vec<FileRange>,
-        charge: Option<Charge>,
-    ) -> Outcome {
-        self.node.metrics.requests.record_error_codes(response, version);
+        self.node.metrics.requests.record_error_codes(response, self.api_version);
         let mut files = files.into_iter();
         let chunk = |part| match part {
             Part::Bytes(bytes) => Ok(Chunk::Memory(bytes)),
@@ -222,7 +209,7 @@ impl RequestContext {
                 file.map(Chunk::File).ok_or(EncodeError::Elsewhere(len))
             }
         };
-        let parts = encode_response_parts(self.correlation_id, response, version);
+        let parts = encode_response_parts(self.correlation_id, response, self.api_version);
         match parts.and_then(|parts| parts.into_iter().map(chunk).collect()) {
             Ok(chunks) => Outcome::Reply(Reply { chunks, charge, cold: false }),
             Err(error) => Outcome::Close(CloseReason::Encode(format!("{}: {error}", R::API))),
@@ -274,12 +261,11 @@ impl Dispatcher {
         Err(CloseReason::InvalidRequest(format!("{api_key} of {size} bytes: {}", pool.refuse(decoded))))
     }
 
-    /// Decodes a request's header, and checks that the connection may send it now. Returns the body too.
-    fn admit(
-        &self,
-        connection: &Arc<ConnectionInfo>,
-        frame: Bytes,
-    ) -> Result<(KafkaApi, RequestContext, Bytes), CloseReason> {
+    fn start(&self, connection: &Arc<ConnectionInfo>, frame: Bytes) -> Result<Started, CloseReason> {
+        if connection.login.expects_raw_token() {
+            let step = sasl_authenticate::handle_raw_token(Arc::clone(&self.node), Arc::clone(connection), frame);
+            return Ok(Started::Alone(Box::pin(step)));
+        }
         let size = frame.len() as u64;
         let (header, body) = Header::decode(frame).map_err(|error| match error {
             HeaderError::UnknownApiKey(key) => CloseReason::UnknownApi(key),
@@ -294,16 +280,7 @@ impl Dispatcher {
         }
         let node = Arc::clone(&self.node);
         let connection = Arc::clone(connection);
-        Ok((api_key, RequestContext { node, connection, api_version, correlation_id, client_id, size }, body))
-    }
-
-    fn start(&self, connection: &Arc<ConnectionInfo>, frame: Bytes) -> Result<Started, CloseReason> {
-        if connection.login.expects_raw_token() {
-            let step = sasl_authenticate::handle_raw_token(Arc::clone(&self.node), Arc::clone(connection), frame);
-            return Ok(Started::Alone(Box::pin(step)));
-        }
-        let (api_key, mut cx, body) = self.admit(connection, frame)?;
-        let api_version = cx.api_version;
+        let mut cx = RequestContext { node, connection, api_version, correlation_id, client_id, size };
         if api_key == KafkaApi::Envelope && !self.of_controller {
             let api = PrivateApi::from_version(api_version).ok_or(CloseReason::UnknownApi(api_key.code()))?;
             return Ok(common::request_quota::start_private(table::private(api), cx, body));
@@ -328,19 +305,7 @@ impl Dispatcher {
 impl Service for Dispatcher {
     fn is_pipelined(&self, frame: &[u8]) -> bool {
         let key = frame.first_chunk().map(|key| i16::from_be_bytes(*key));
-        match key.and_then(table::find) {
-            Some(api) => api.pipelined,
-            None => PrivateApi::of_frame(frame) == Some(PrivateApi::StreamProgress),
-        }
-    }
-
-    fn call_in_parts(&self, connection: &Arc<ConnectionInfo>, frame: &Bytes) -> Option<BoxStream<'static, Outcome>> {
-        let is_stream = PrivateApi::of_frame(frame) == Some(PrivateApi::FetchStream);
-        if !is_stream || self.of_controller || connection.login.expects_raw_token() {
-            return None;
-        }
-        let parts = self.admit(connection, frame.clone()).and_then(|(_, cx, body)| fetch_stream::handle(cx, body));
-        Some(parts.unwrap_or_else(|reason| stream::iter([Outcome::Close(reason)]).boxed()))
+        key.and_then(table::find).is_some_and(|api| api.pipelined)
     }
 
     fn waits_for_memory(&self, frame: &[u8]) -> bool {

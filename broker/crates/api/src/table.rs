@@ -221,11 +221,6 @@ pub(super) fn private(api: PrivateApi) -> Handler {
         PrivateApi::DescribeTiering => |cx, _| Started::Done(cx.reply(&super::describe_tiering::handle(&cx))),
         PrivateApi::Backup => |cx, body| Started::Running(super::backup::handle(cx, body).boxed()),
         PrivateApi::FetchAhead => |cx, body| Started::Running(super::fetch_ahead::handle(cx, body).boxed()),
-        // A connection's own FetchStream goes to `call_in_parts`.
-        PrivateApi::FetchStream => {
-            |_, _| Started::Done(Outcome::Close(CloseReason::UnknownApi(KafkaApi::Envelope.code())))
-        }
-        PrivateApi::StreamProgress => |cx, body| Started::Done(super::stream_progress::handle(&cx, body)),
         PrivateApi::ListSharePartitions => {
             |cx, body| Started::Done(cx.reply(&super::list_share_partitions::handle(&cx, body)))
         }

@@ -1,7 +1,5 @@
 //! Connections to other brokers.
 
-mod stream;
-
 use std::io;
 use std::time::Duration;
 
@@ -17,13 +15,11 @@ use goatq_protocol::message::ApiVersionsRequest;
 use goatq_protocol::message::fetch::{FetchRequest, FetchResponse};
 use goatq_protocol::wire::{Request, Versioned};
 use goatq_rpc::fetch_ahead::{self, FETCH_VERSION, FetchAheadRequest, SyncingPartition};
-use goatq_rpc::fetch_stream::FetchStreamRequest;
 use tokio::time::{Instant, timeout};
 
 use crate::dialer::{NodeDialer, Opened};
 use crate::lost::LostBrokers;
 use crate::metadata::applied::AppliedMetadata;
-pub use stream::LeaderStream;
 
 /// Why a request to another broker failed.
 #[derive(Debug, thiserror::Error)]
@@ -69,12 +65,6 @@ pub trait LeaderConnection: Send {
         syncing: Vec<SyncingPartition>,
         interrupt: BoxFuture<'a, ()>,
     ) -> BoxFuture<'a, Result<Option<FetchResponse>, PeerError>>;
-
-    /// Returns whether the leader knows [`Self::stream`].
-    fn supports_streams(&mut self) -> BoxFuture<'_, Result<bool, PeerError>>;
-
-    /// Sends a fetch whose response comes in parts.
-    fn stream(&mut self, request: FetchStreamRequest) -> BoxFuture<'_, Result<LeaderStream<'_>, PeerError>>;
 
     /// Multiplies the time for which the leader may send nothing, up to `replica.socket.timeout.ms`.
     fn extend_timeout(&mut self, factor: u32);
@@ -127,8 +117,7 @@ impl TcpPeers {
                 max_response_bytes: self.config.max_response_bytes,
             };
             let (lost, request_timeout) = (self.lost.clone(), self.config.request_timeout);
-            let mut connection =
-                TcpConnection { client, broker, lost, request_timeout, is_by_address, has_streams: None };
+            let mut connection = TcpConnection { client, broker, lost, request_timeout, is_by_address };
             if is_by_address && !connection.is_intended(image.cluster_id.clone()).await? {
                 self.lost.mark_failed(broker);
                 return Err(
@@ -168,8 +157,6 @@ pub(crate) struct TcpConnection {
     request_timeout: Duration,
     /// See [`Opened::is_by_address`].
     pub(crate) is_by_address: bool,
-    /// `None` until the broker has been asked.
-    has_streams: Option<bool>,
 }
 
 impl LeaderConnection for TcpConnection {
@@ -194,14 +181,6 @@ impl LeaderConnection for TcpConnection {
             self.finish(response)
         }
         .boxed()
-    }
-
-    fn supports_streams(&mut self) -> BoxFuture<'_, Result<bool, PeerError>> {
-        self.ask_for_streams().boxed()
-    }
-
-    fn stream(&mut self, request: FetchStreamRequest) -> BoxFuture<'_, Result<LeaderStream<'_>, PeerError>> {
-        LeaderStream::open(self, request).boxed()
     }
 
     fn extend_timeout(&mut self, factor: u32) {

@@ -182,12 +182,6 @@ impl LiveConfig {
         self.setting_or_default::<u32>("num.replica.fetchers").max(1)
     }
 
-    /// Returns `replica.fetch.streaming.enable`.
-    #[doc(hidden)]
-    pub fn streams_replication(&self) -> bool {
-        self.with_layers(|layers| layers.flag("replica.fetch.streaming.enable")).unwrap_or(true)
-    }
-
     /// Returns `log.dir.stall.timeout.ms`.
     #[doc(hidden)]
     pub fn stall_timeout(&self) -> std::time::Duration {

@@ -1,7 +1,5 @@
 //! An outgoing Kafka connection with one request in flight, for inter-broker requests and the CLI.
 
-mod duplex;
-
 use std::io::{self, IoSlice};
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +13,6 @@ use goatq_security::client::{ClientSecurity, Renewal, RequestChannel};
 use tokio::time::timeout;
 
 use super::transport::{SaslSession, Stream};
-pub use duplex::Duplex;
 
 /// A response with one batch of the producers' default `batch.size` takes one read, and is not copied.
 const INITIAL_BUFFER_BYTES: usize = 20 << 10;
@@ -50,11 +47,6 @@ impl Client {
         let chunks = self.codec.encode(request, version)?;
         let frame = self.call_encoded(chunks).await?;
         Ok(self.codec.decode(frame, version)?)
-    }
-
-    /// Returns whether the next call first renews the SASL session.
-    pub fn is_renewal_due(&self) -> bool {
-        self.stream.sasl_session.as_ref().is_some_and(|session| session.renewal.is_due())
     }
 
     async fn renew_session(&mut self) -> io::Result<()> {
@@ -96,7 +88,11 @@ impl Client {
         send_timeout: Duration,
         interrupt: BoxFuture<'_, ()>,
     ) -> Result<Option<Bytes>, ClientError> {
-        self.send(request, send_timeout).await?;
+        let send = async {
+            self.renew_session().await?;
+            self.write_frame(request).await
+        };
+        timeout(send_timeout, send).await.map_err(|_| ClientError::Timeout)??;
         let mut buffer = BytesMut::with_capacity(INITIAL_BUFFER_BYTES);
         tokio::select! {
             biased;
@@ -104,14 +100,6 @@ impl Client {
             () = interrupt => return Ok(None),
         }
         self.finish_frame(buffer).await.map(Some)
-    }
-
-    async fn send(&mut self, request: Vec<Bytes>, limit: Duration) -> Result<(), ClientError> {
-        let send = async {
-            self.renew_session().await?;
-            self.write_frame(request).await
-        };
-        Ok(timeout(limit, send).await.map_err(|_| ClientError::Timeout)??)
     }
 
     async fn write_frame(&mut self, chunks: Vec<Bytes>) -> io::Result<()> {

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::{FutureExt, StreamExt};
+use futures_util::FutureExt;
 use goatq_runtime::budget::Charge;
 use goatq_runtime::telemetry::metrics::network::NetworkMetrics;
 use goatq_runtime::threads::activity::Activity;
@@ -387,12 +387,6 @@ impl Connection {
         let bytes = frame.len();
         let uncharged_bytes = if charge.is_none() { bytes } else { 0 };
         self.activity.record_request(bytes);
-        if !pipelined && let Some(mut parts) = self.shared.service.call_in_parts(&self.info, &frame) {
-            // As in `first_poll`, later requests must not overtake its order-sensitive work.
-            let first = parts.next().now_or_never().flatten();
-            self.push(Progress::Parts(parts), charge, uncharged_bytes, None);
-            return self.respond(first.unwrap_or(Outcome::NoReply));
-        }
         let (polled, exclusive) = match self.shared.service.call(&self.info, frame) {
             Started::Done(outcome) => (Ok(outcome), false),
             Started::Running(future) => (first_poll(future), !pipelined),
@@ -414,16 +408,6 @@ impl Connection {
         self.apply_throttle();
         // Only pipelined requests count as waiting; others may be waiting for data that has not been sent yet.
         let write = (pipelined && matches!(progress, Progress::Running(_))).then(|| self.enter_window(bytes));
-        self.push(progress, charge, uncharged_bytes, write);
-    }
-
-    fn push(
-        &mut self,
-        progress: Progress,
-        charge: Option<Charge>,
-        uncharged_bytes: usize,
-        write: Option<PendingWrite>,
-    ) {
         let counted = InFlightGuard::new(&self.shared.metrics);
         self.uncharged_bytes += uncharged_bytes;
         self.in_flight.push_back(InFlight { progress, charge, uncharged_bytes, write, _counted: counted });
@@ -440,7 +424,7 @@ impl Connection {
     }
 
     fn on_outcome(&mut self, outcome: Outcome) {
-        if let Some(request) = self.in_flight.pop_front_if(|request| matches!(request.progress, Progress::Done(_))) {
+        if let Some(request) = self.in_flight.pop_front() {
             self.uncharged_bytes -= request.uncharged_bytes;
             if let Some(write) = request.write {
                 self.window.on_completion(write.bytes, write.started, self.horizon(), self.started.elapsed());

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use futures_util::stream::BoxStream;
 use goatq_runtime::budget::Charge;
 use goatq_storage::log::FileRange;
 
@@ -26,13 +25,6 @@ pub trait Service: Send + Sync + 'static {
     /// Starts the request in `frame`. A pipelined request must do its order-sensitive work in this call or in the first
     /// poll of the returned future, which follows immediately.
     fn call(&self, connection: &Arc<ConnectionInfo>, frame: Bytes) -> Started;
-
-    /// Starts a request that is not pipelined, if its response comes in parts. Pipelined requests may start meanwhile,
-    /// and any responses to them follow the last part. After `None`, the connection uses [`Self::call`].
-    #[doc(hidden)]
-    fn call_in_parts(&self, _connection: &Arc<ConnectionInfo>, _frame: &Bytes) -> Option<BoxStream<'static, Outcome>> {
-        None
-    }
 
     /// Returns who sends a frame that starts with these bytes. After `None`, the connection asks again later.
     #[doc(hidden)]

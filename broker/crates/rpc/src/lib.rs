@@ -1,7 +1,7 @@
 //! goatQ's own requests, for operations that Kafka has no API for.
 //!
-//! Each one is a version of Envelope (key 58), from 10000 on. ApiVersions lists none to clients, and Kafka's brokers do
-//! not serve them. Each has a module here, a handler in the API table and a row in `docs/reference/private-requests.md`.
+//! Each one is a version of Envelope (key 58), from 10000 on. ApiVersions does not list them, and Kafka's brokers do not
+//! serve them. Each has a module here, a handler in the API table and a row in `docs/reference/private-requests.md`.
 //!
 //! This crate is internal to `goatq-broker`. Its items change between releases.
 
@@ -13,7 +13,6 @@ pub mod describe_activity;
 pub mod describe_queues;
 pub mod describe_tiering;
 pub mod fetch_ahead;
-pub mod fetch_stream;
 pub mod forward;
 pub mod inventory;
 pub mod list_share_partitions;
@@ -26,7 +25,6 @@ pub mod restore;
 pub mod schema_leader;
 pub mod schema_registry;
 pub mod scrub;
-pub mod stream_progress;
 pub mod tiered_store;
 pub mod undelete;
 pub mod write_dead_letters;
@@ -65,8 +63,6 @@ private_apis! {
     QueueMessages => queue_messages;
     ReadReplica => read_replica;
     Scrub => scrub;
-    FetchStream => fetch_stream;
-    StreamProgress => stream_progress;
 }
 
 impl PrivateApi {
@@ -75,22 +71,15 @@ impl PrivateApi {
         Self::ALL.iter().find(|(known, _)| *known == version).map(|(_, api)| *api)
     }
 
-    /// Returns the request in a frame, from its first bytes.
-    pub fn of_frame(frame: &[u8]) -> Option<Self> {
-        let version = frame.strip_prefix(&goatq_protocol::KafkaApi::Envelope.code().to_be_bytes())?.first_chunk()?;
-        Self::from_version(i16::from_be_bytes(*version))
-    }
-
     /// Returns whether brokers send it to each other. Forward counts against the quotas of the user that it names.
     pub fn is_inter_broker(self) -> bool {
         use PrivateApi::{
-            FetchAhead, FetchStream, Forward, ListSharePartitions, Mirror, QueueState, ReadReplica, SchemaLeader,
-            Scrub, StreamProgress, WriteDeadLetters,
+            FetchAhead, Forward, ListSharePartitions, Mirror, QueueState, ReadReplica, SchemaLeader, Scrub,
+            WriteDeadLetters,
         };
         matches!(
             self,
             FetchAhead
-                | FetchStream
                 | Forward
                 | ListSharePartitions
                 | Mirror
@@ -98,7 +87,6 @@ impl PrivateApi {
                 | ReadReplica
                 | SchemaLeader
                 | Scrub
-                | StreamProgress
                 | WriteDeadLetters
         )
     }
@@ -109,12 +97,10 @@ impl PrivateApi {
             self,
             Self::Backup
                 | Self::FetchAhead
-                | Self::FetchStream
                 | Self::QueueBacklog
                 | Self::QueueMessages
                 | Self::QueueState
                 | Self::SchemaLeader
-                | Self::StreamProgress
                 | Self::WriteDeadLetters
         )
     }

@@ -128,14 +128,14 @@ impl FetchOperation<'_> {
     /// memory budget.
     pub(super) async fn load(&mut self) -> (Vec<(SessionPartition, PartitionResult)>, Option<Charge>) {
         let targets = std::mem::take(&mut self.targets);
-        let Self { cx, memory, params, watch, kind, report, stream, filter, .. } = self;
+        let Self { cx, memory, params, watch, kind, report, filter, .. } = self;
         let mut sources = Vec::with_capacity(targets.len());
         let mut parts = Vec::with_capacity(targets.len());
         for target in targets {
             // In this order, because an ISR change after the check must fire the watch.
             let watched = *kind != Kind::Sessionless
                 && target.is_idle(memory, params.isolation, watch)
-                && params.follower.is_none_or(|follower| target.is_caught_up(follower, stream.is_some()));
+                && params.follower.is_none_or(|follower| target.is_caught_up(follower));
             let Target { requested, partition, start, mut read, diverging, preferred_replica, .. } = target;
             let log_start = match (&partition, &read) {
                 // A follower that has fallen out of range resumes from the local start offset.

@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytestring::ByteString;
-use futures_util::future::OptionFuture;
+use goatq_cluster::replica::in_sync::broker_status;
 use goatq_controller::image::AclOperation;
 use goatq_partition::fetch::planner::{Isolation, Planner, ReadBounds};
 use goatq_partition::fetch::session::{FetchContext, Kind, PartitionKey, Position, SessionPartition, TopicKey};
-use goatq_partition::replication::leader::has_diverged;
-use goatq_partition::{Partition, PartitionRead, PartitionReadError, TopicPartitions};
+use goatq_partition::replication::leader::{BrokerStatus, FollowerFetch, FollowerRefusal, has_diverged};
+use goatq_partition::{FetchOrigin, Partition, PartitionRead, PartitionReadError, TopicPartitions};
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::fetch::EpochEndOffset;
 use goatq_runtime::purgatory::{OffsetGate, Watch, Watched, Watcher};
@@ -19,11 +19,10 @@ use tokio::time::Instant;
 
 use super::super::RequestContext;
 use super::empty_batches::{EmptyBatchFilter, ReadStart};
-use super::follower::{FollowerArrival, FollowerReport};
+use super::follower::FollowerReport;
 use super::memory::FetchMemory;
 use super::rack::select_replica;
 use super::response::PartitionResult;
-use super::stream::StreamState;
 use crate::common::partition_error::{leader_code, not_hosted_code, read_code, report_read_error};
 
 /// Request-level fetch parameters.
@@ -44,6 +43,14 @@ pub(super) struct Follower {
     pub(super) node: i32,
     /// The follower's broker epoch, or -1 if it sent none.
     pub(super) broker_epoch: i64,
+}
+
+/// A follower's fetch that the leaders of its partitions have yet to record.
+#[derive(Debug, Clone, Copy)]
+struct FollowerArrival {
+    follower: Follower,
+    status: Option<BrokerStatus>,
+    now: Duration,
 }
 
 /// What one pass over the partitions has found.
@@ -92,8 +99,6 @@ pub(super) struct FetchOperation<'a> {
     /// The consumer's rack, if rack-aware replica selection applies.
     rack: Option<ByteString>,
     pub(super) report: FollowerReport,
-    /// Set if this is one part of a stream.
-    pub(super) stream: Option<&'a StreamState>,
     pub(super) filter: Option<EmptyBatchFilter>,
 }
 
@@ -103,13 +108,16 @@ impl<'a> FetchOperation<'a> {
         memory: &'a FetchMemory<'a>,
         params: FetchParams,
         rack: Option<ByteString>,
-        (report, stream): (FollowerReport, Option<&'a StreamState>),
+        report: FollowerReport,
         session: FetchContext<Watch>,
     ) -> Self {
         let FetchContext { partitions, quiet: idle_count, watch, kind } = session;
-        let targets = targets(cx, params.follower.is_some(), stream, partitions);
-        let is_requested = !stream.is_some_and(StreamState::has_begun);
-        let arrival = params.follower.filter(|_| is_requested).map(|follower| FollowerArrival::new(cx, follower));
+        let targets = targets(cx, params.follower.is_some(), partitions);
+        let arrival = params.follower.map(|follower| FollowerArrival {
+            follower,
+            status: broker_status(&cx.node.image(), follower.node),
+            now: cx.node.clock.monotonic(),
+        });
         let started = Instant::now();
         Self {
             cx,
@@ -124,7 +132,6 @@ impl<'a> FetchOperation<'a> {
             arrival,
             rack,
             report,
-            stream,
             filter: if params.follower.is_none() { EmptyBatchFilter::for_consumer(cx) } else { None },
         }
     }
@@ -137,8 +144,7 @@ impl<'a> FetchOperation<'a> {
             && results.iter().all(|(_, result)| result.error == ErrorCode::None)
             && Instant::now() < self.deadline;
         if continues {
-            let requested = results.iter().map(|(requested, _)| requested.clone()).collect();
-            self.targets = targets(self.cx, false, None, requested);
+            self.targets = targets(self.cx, false, results.iter().map(|(requested, _)| requested.clone()).collect());
         }
         continues
     }
@@ -212,14 +218,12 @@ impl<'a> FetchOperation<'a> {
         if self.params.follower.is_some() { targets.any(missing) } else { self.idle_count == 0 && targets.all(missing) }
     }
 
-    /// Waits until a watched partition advances. Returns false on timeout, at a shutdown, or if a stream must end.
+    /// Waits until a watched partition advances. Returns false on timeout or shutdown.
     async fn wait_for_wakeup(&mut self) -> bool {
         let cx = self.cx;
-        let stream_end = OptionFuture::from(self.stream.map(StreamState::wait_until_asked_to_end));
         tokio::select! {
             woken = cx.connection.timer.limit(self.deadline, self.watch.signal().woken()) => woken.is_some(),
             () = cx.node.fetch.stopping.cancelled() => false,
-            Some(()) = stream_end => false,
         }
     }
 
@@ -239,7 +243,7 @@ impl<'a> FetchOperation<'a> {
         others.sort_unstable();
         others.dedup();
         let Some(woken) = self.cx.node.fetch.wake(self.kind, others) else { return false };
-        let woken = targets(self.cx, self.params.follower.is_some(), self.stream, woken);
+        let woken = targets(self.cx, self.params.follower.is_some(), woken);
         self.idle_count = self.idle_count.saturating_sub(woken.len());
         let all_present = woken.iter().all(|target| target.partition.is_ok());
         self.targets.extend(woken);
@@ -291,10 +295,9 @@ impl<'a> FetchOperation<'a> {
             }
             let mut found = read(partition, position, target.start.offset, bounds.flatten(), self.params);
             if let (Ok(ReadOutcome::Records(_)), Some(arrival)) = (&found, arrival) {
-                let acknowledged = self.report.acknowledged(partition, position.fetch_offset);
-                let recorded = arrival.record(partition, position, acknowledged);
-                target.acknowledged = recorded.is_ok().then_some(acknowledged);
-                found = recorded.and(found);
+                let acknowledged = record_follower_fetch(partition, position, &self.report, arrival);
+                target.acknowledged = acknowledged.ok();
+                found = acknowledged.and(found);
             }
             target.read = match found {
                 Ok(ReadOutcome::Records(read)) => Ok(read),
@@ -345,15 +348,7 @@ impl<'a> FetchOperation<'a> {
     }
 }
 
-fn targets(
-    cx: &RequestContext,
-    is_follower: bool,
-    stream: Option<&StreamState>,
-    mut requested: Vec<SessionPartition>,
-) -> Vec<Target> {
-    if let Some(stream) = stream {
-        requested.iter_mut().for_each(|requested| stream.resume(requested));
-    }
+fn targets(cx: &RequestContext, is_follower: bool, requested: Vec<SessionPartition>) -> Vec<Target> {
     let mut topics = PartitionResolver { cx, is_follower, last: None };
     let target = |requested: SessionPartition| Target {
         partition: topics.find(&requested.key),
@@ -375,14 +370,11 @@ impl Target {
     }
 
     /// Returns whether an idle follower and the leader have nothing more to exchange: the follower is in the ISR, has
-    /// acknowledged its whole log, and learns from this response that all of it is committed. During a stream, the
-    /// acknowledgement comes in a report, which needs no read.
-    pub(super) fn is_caught_up(&self, follower: Follower, is_streamed: bool) -> bool {
+    /// acknowledged its whole log, and learns from this response that all of it is committed.
+    pub(super) fn is_caught_up(&self, follower: Follower) -> bool {
         let (Ok(partition), Ok(read)) = (&self.partition, &self.read) else { return false };
         let end = self.requested.position.fetch_offset;
-        (is_streamed || self.acknowledged == Some(end))
-            && read.high_watermark >= end
-            && partition.is_in_sync(follower.node)
+        self.acknowledged == Some(end) && read.high_watermark >= end && partition.is_in_sync(follower.node)
     }
 
     /// Registers a watch for records beyond the last read. Returns `None` if the partition failed.
@@ -433,19 +425,6 @@ enum ReadOutcome {
     Records(PartitionRead),
     /// The fetcher's log diverges from this one.
     Diverging(PartitionRead, EpochEndOffset),
-}
-
-/// Returns whether a follower's log agrees with this leader's up to `position`, by the checks of a fetch from there.
-pub(super) fn agrees(partition: &Arc<Partition>, position: &Position) -> bool {
-    let params = FetchParams {
-        min_bytes: 0,
-        max_bytes: 0,
-        max_wait: Duration::ZERO,
-        isolation: Isolation::LogEnd,
-        follower: None,
-        any_replica: false,
-    };
-    matches!(read(partition, position, position.fetch_offset, None, params), Ok(ReadOutcome::Records(_)))
 }
 
 /// Reads within one leader epoch. It takes no lock, so it checks afterwards that the epoch has not changed.
@@ -511,6 +490,29 @@ fn preferred_replica(cx: &RequestContext, partition: &Partition, position: &Posi
     followers.retain(|follower| reachable(follower.node).is_some());
     let rack_of = |node: i32| image.brokers.get(node)?.rack.as_deref();
     select_replica(rack, cx.node.id, &followers, rack_of)
+}
+
+/// Records a follower's fetch position on the leader, once its log is known not to diverge. Returns the acknowledged
+/// offset.
+fn record_follower_fetch(
+    partition: &Partition,
+    position: &Position,
+    report: &FollowerReport,
+    FollowerArrival { follower, status, now }: FollowerArrival,
+) -> Result<i64, ErrorCode> {
+    let Follower { node, broker_epoch } = follower;
+    let offset = report.acknowledged(partition, position.fetch_offset);
+    let fetch = FollowerFetch { node, broker_epoch, offset, log_start: position.log_start_offset };
+    let origin = FetchOrigin {
+        fetch_offset: position.fetch_offset,
+        leader_epoch: position.current_leader_epoch,
+        declines_records: position.max_bytes == 0,
+    };
+    partition.on_follower_fetch_from(origin, fetch, status, now).map(|()| offset).map_err(|refusal| match refusal {
+        // The follower may have seen a newer assignment than this broker.
+        FollowerRefusal::NotAReplica if position.current_leader_epoch >= 0 => ErrorCode::UnknownLeaderEpoch,
+        FollowerRefusal::NotAReplica | FollowerRefusal::StaleBroker => ErrorCode::NotLeaderOrFollower,
+    })
 }
 
 /// A topic lookup: the local topic, if any, or an authorization error.

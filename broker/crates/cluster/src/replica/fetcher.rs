@@ -1,8 +1,7 @@
 //! Replica fetchers, which keep this node's follower replicas caught up with their leaders.
 //!
 //! Each leader broker has [several fetchers](assignment), which are spread over the network threads. A fetcher has
-//! one connection, one session and one request in flight. It [fetches while it syncs](syncing). Under a steady
-//! load, the response is a [stream](streaming).
+//! one connection, one session and one request in flight. It [fetches while it syncs](syncing).
 //!
 //! A request delayed at the leader does not include partitions assigned after it was sent. Producers are waiting on
 //! those partitions, so the fetcher reconnects instead of waiting. It never gives up a response that has begun.
@@ -18,7 +17,6 @@ mod declining;
 mod flow;
 mod response;
 mod session;
-mod streaming;
 mod syncing;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -118,10 +116,8 @@ struct Fetchable {
     positions: Positions,
     /// Those of them that are not durable yet.
     syncing: Vec<SyncingPartition>,
-    /// When the first partition that is left out may have more to request.
+    /// When the first partition may have more to request or to report.
     resumes: Option<Duration>,
-    /// When the leader must respond, so that the next request can report the syncs.
-    reports: Option<Duration>,
 }
 
 /// Fetches from one leader.
@@ -220,14 +216,10 @@ impl LeaderFetcher {
         let followed = self.partitions.borrow_and_update().clone();
         let active = self.active_partitions(&followed);
         let visited = active.partitions();
-        let is_stream = self.may_stream(visited) && connection.supports_streams().await?;
-        if !is_stream {
-            self.wait_for_syncs(visited).await;
-        }
+        self.wait_for_syncs(visited).await;
         let now = self.parts.clock.monotonic();
         self.responses.forget_finished();
-        let Fetchable { positions: mut fetch_positions, syncing, resumes, reports } =
-            self.fetch_positions(visited, now);
+        let Fetchable { positions: mut fetch_positions, syncing, resumes } = self.fetch_positions(visited, now);
         self.add_stall_notices(visited, &mut fetch_positions, now);
         if fetch_positions.is_empty() && active.is_all() {
             // All partitions are backing off; a new assignment may end that early.
@@ -236,12 +228,9 @@ impl LeaderFetcher {
             return Ok(Round::Completed);
         }
         // A request delayed at the leader holds up partitions whose backoff or sync ends in the meantime.
-        let until = |time: Option<Duration>| time.map_or(Duration::MAX, |at| at - now);
-        let mut max_wait = self.parts.config.max_wait.min(until(resumes));
+        let max_wait = resumes.map_or(self.parts.config.max_wait, |at| self.parts.config.max_wait.min(at - now));
         let (awaited, wait_limit) = self.awaited_high_watermarks(visited, &fetch_positions);
-        if !is_stream {
-            max_wait = max_wait.min(until(reports)).min(wait_limit).min(self.flow.wait_limit());
-        }
+        let max_wait = max_wait.min(wait_limit).min(self.flow.wait_limit());
         awaited.keys().for_each(|key| self.session.resend(*key));
         self.update_declining(&followed, &fetch_positions);
         let mut revisit = active.unfinished(&fetch_positions);
@@ -252,40 +241,30 @@ impl LeaderFetcher {
             false => self.session.update(visited.keys().copied(), fetch_positions),
         };
         let request = self.request(delta, &awaited, max_wait);
-        let round = if is_stream {
-            self.stream(connection, (&followed, visited), request, syncing).await?
-        } else if let Some(response) =
-            connection.fetch(request, syncing, self.new_partitions(keep_until).boxed()).await?
-        {
-            for topic in &response.responses {
-                revisit.extend(topic.partitions.iter().map(|data| (topic.topic_id, data.partition_index)));
-            }
-            self.on_response(&followed, response)
-        } else {
+        let Some(response) = connection.fetch(request, syncing, self.new_partitions(keep_until).boxed()).await? else {
             self.flow.on_abandoned();
-            Round::Abandoned
+            return Ok(Round::Abandoned);
         };
-        if round == Round::Completed {
-            revisit.extend(self.session.streamed());
-            self.active = Some(active.narrow_to(revisit));
+        match ErrorCode::from_code(response.error_code) {
+            Some(ErrorCode::None) => {
+                self.session.on_response(response.session_id);
+                for topic in &response.responses {
+                    revisit.extend(topic.partitions.iter().map(|data| (topic.topic_id, data.partition_index)));
+                }
+                self.active = Some(active.narrow_to(revisit));
+                self.process_response(&followed, response);
+            }
+            code => {
+                tracing::debug!(
+                    leader = self.leader,
+                    ?code,
+                    "leader rejected the fetch session; retrying with a new session"
+                );
+                self.session.reset();
+                return Ok(Round::Rejected);
+            }
         }
-        Ok(round)
-    }
-
-    fn on_response(&mut self, followed: &Followed, response: FetchResponse) -> Round {
-        let code = ErrorCode::from_code(response.error_code);
-        if code != Some(ErrorCode::None) {
-            tracing::debug!(
-                leader = self.leader,
-                ?code,
-                "leader rejected the fetch session; retrying with a new session"
-            );
-            self.session.reset();
-            return Round::Rejected;
-        }
-        self.session.on_response(response.session_id);
-        self.process_response(followed, response);
-        Round::Completed
+        Ok(Round::Completed)
     }
 
     /// Chooses the partitions of a round. A new session and an exceeded throttle concern all of them.
@@ -315,8 +294,7 @@ impl LeaderFetcher {
                 Ok(Some((position, durable_end))) if self.may_fetch_unsynced() => {
                     fetchable.positions.insert(*key, position);
                     fetchable.syncing.push(SyncingPartition { topic_id: key.0, partition: key.1, durable_end });
-                    fetchable.reports = fetchable.reports.into_iter().chain(next_report.or(Some(now))).min();
-                    None
+                    next_report.or(Some(now))
                 }
                 Ok(_) => partition.fetch_paused_until().filter(|at| *at > now).or(next_report),
                 Err(WouldBlock) => Some(now + MIN_BACKOFF),

@@ -55,9 +55,6 @@ keys! { pub(super) KEYS:
         "Minimum bytes the leader waits for before responding to a follower fetch.";
     "replica.fetch.response.max.bytes" Int Some("10485760"), Medium ReadOnly AtLeast(0), Honoured
         "Maximum bytes across all partitions in a follower fetch.";
-    "replica.fetch.streaming.enable" Boolean Some("true"), Low Cluster Any, Honoured
-        "Under a steady load, this broker's in-sync replicas ask their leaders to send records without waiting for the \
-         next fetch. That saves up to a round trip of latency, and takes more messages.";
     "replica.fetch.wait.max.ms" Int Some("500"), High ReadOnly Any, Honoured
         "Maximum time the leader holds a follower fetch while waiting for data.";
     "replica.high.watermark.checkpoint.interval.ms" Long Some("5000"), High ReadOnly Any, Honoured

@@ -5,9 +5,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use futures_util::stream::BoxStream;
-use futures_util::{FutureExt, StreamExt};
 use goatq_runtime::budget::Charge;
 use goatq_runtime::telemetry::metrics::network::NetworkMetrics;
 use goatq_runtime::threads::activity::PendingAck;
@@ -52,8 +51,6 @@ impl Drop for InFlightGuard {
 pub(super) enum Progress {
     Running(BoxFuture<'static, Outcome>),
     Done(Option<Outcome>),
-    /// A response that comes in parts.
-    Parts(BoxStream<'static, Outcome>),
 }
 
 impl Progress {
@@ -72,7 +69,7 @@ pub(super) fn first_poll(mut future: BoxFuture<'static, Outcome>) -> Result<Outc
     (&mut future).now_or_never().ok_or(future)
 }
 
-/// Returns the outcome of the oldest request or its next part, if the connection `may_respond`. The later ones only wait for their
+/// Returns the outcome of the oldest request, if the connection `may_respond`. The later ones only wait for their
 /// commits, except for an exclusive last one. That one always runs, because other connections may queue behind it.
 pub(super) fn poll_outcome(
     in_flight: &mut VecDeque<InFlight>,
@@ -82,13 +79,6 @@ pub(super) fn poll_outcome(
 ) -> Poll<Outcome> {
     let mut requests = in_flight.iter_mut();
     if may_respond && let Some(oldest) = requests.next() {
-        if let Progress::Parts(parts) = &mut oldest.progress {
-            match parts.poll_next_unpin(cx) {
-                Poll::Ready(Some(part)) => return Poll::Ready(part),
-                Poll::Ready(None) => oldest.progress = Progress::Done(None),
-                Poll::Pending => {}
-            }
-        }
         oldest.progress.advance(cx);
         if let Progress::Done(outcome) = &mut oldest.progress {
             return Poll::Ready(outcome.take().unwrap_or(Outcome::NoReply));

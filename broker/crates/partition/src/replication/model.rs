@@ -14,7 +14,6 @@ mod log;
 mod node;
 mod search;
 mod simulation;
-mod streams;
 
 pub(super) use log::{ModelLog, Record, spans};
 use search::{SearchResult, search, walk};
@@ -34,7 +33,6 @@ const BASE: Scope = Scope {
     budget: ONCE,
     checkpoints: false,
     majority: None,
-    streams: None,
     fault: None,
 };
 

@@ -57,8 +57,6 @@ pub struct Metrics {
     pub replication: Arc<ReplicationCounts>,
     #[doc(hidden)]
     pub majority: Arc<replication::MajorityCounts>,
-    #[doc(hidden)]
-    pub streams: Arc<replication::StreamCounts>,
     /// The group coordinator.
     pub groups: Arc<GroupMetrics>,
     /// Share groups.
@@ -89,7 +87,6 @@ impl Metrics {
             network: Arc::default(),
             replication: Arc::default(),
             majority: Arc::default(),
-            streams: Arc::default(),
             groups: Arc::default(),
             shares: Arc::default(),
             clients: ClientTelemetry::default(),
@@ -103,7 +100,6 @@ impl Metrics {
         metrics.collect_from(metrics.network.clone());
         metrics.collect_from(metrics.replication.clone());
         metrics.collect_from(metrics.majority.clone());
-        metrics.collect_from(metrics.streams.clone());
         metrics.collect_from(metrics.groups.clone());
         metrics.collect_from(metrics.shares.clone());
         metrics.collect_from(metrics.resources.clone());

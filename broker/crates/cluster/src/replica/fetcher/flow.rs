@@ -10,8 +10,6 @@ pub(super) const BUSY_INTERVAL: Duration = Duration::from_millis(50);
 pub(super) struct Flow {
     last_records: Option<Duration>,
     is_busy: bool,
-    /// Whether the last response with records was small, and soon followed another.
-    was_steady: bool,
     has_backlog: bool,
     was_abandoned: bool,
 }
@@ -26,9 +24,7 @@ impl Flow {
         }
         self.is_busy = self.last_records.replace(now).is_some_and(|last| now.saturating_sub(last) < BUSY_INTERVAL);
         // With batches of one size, a response that the limit has cut short fills more than half of it.
-        let is_large = bytes > partition_limit / 2;
-        self.has_backlog |= is_large;
-        self.was_steady = self.is_busy && !is_large;
+        self.has_backlog |= bytes > partition_limit / 2;
     }
 
     pub(super) fn on_abandoned(&mut self) {
@@ -53,11 +49,6 @@ impl Flow {
 
     pub(super) fn is_busy(&self) -> bool {
         self.is_busy
-    }
-
-    /// Returns whether records arrive often, and in small responses. Large ones gain little from a stream.
-    pub(super) fn is_steady(&self, now: Duration) -> bool {
-        self.was_steady && self.idle_time(now).is_some_and(|idle| idle < BUSY_INTERVAL)
     }
 
     /// Returns whether the leader probably has more records now: from a large response until an empty one.

@@ -51,8 +51,7 @@ impl Responses {
         now: Duration,
         now_ms: i64,
     ) {
-        let is_deferred = self.is_deferred(&(partition.topic_id(), partition.index()));
-        if requested.offset < 0 || is_deferred || partition.is_blocked() {
+        if requested.offset < 0 || partition.is_blocked() {
             return;
         }
         if data.error_code == ErrorCode::OffsetMovedToTieredStorage.code() {

@@ -1,7 +1,7 @@
 //! The follower's side of a fetch session with one leader (KIP-227). Tracks what the leader has cached and what must be
 //! resent. Does no I/O.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use goatq_partition::fetch::session::{INITIAL_EPOCH, NO_SESSION, next_epoch};
 use goatq_partition::replication::follower::FetchPosition;
@@ -27,8 +27,6 @@ pub(super) struct FetchSession {
     epoch: i32,
     /// The positions last requested, which the leader has cached.
     known: BTreeMap<PartitionId, FetchPosition>,
-    /// The partitions that a stream has sent or reported since. The leader's positions for them may differ.
-    streamed: BTreeSet<PartitionId>,
 }
 
 impl FetchSession {
@@ -49,10 +47,8 @@ impl FetchSession {
     ) -> SessionDelta {
         let absent = visited.into_iter().filter(|key| !positions.contains_key(key));
         let forgotten = absent.filter(|key| self.known.remove(key).is_some()).collect();
-        let streamed = std::mem::take(&mut self.streamed);
-        let changed = positions
-            .into_iter()
-            .filter(|(key, position)| self.known.insert(*key, *position) != Some(*position) || streamed.contains(key));
+        let changed =
+            positions.into_iter().filter(|(key, position)| self.known.insert(*key, *position) != Some(*position));
         let partitions = changed.collect();
         SessionDelta { id: self.id, epoch: self.epoch, partitions, forgotten }
     }
@@ -67,22 +63,7 @@ impl FetchSession {
         self.known.remove(&key);
     }
 
-    /// Makes the next request list a partition of a stream. `start` is the offset and the last epoch from which the
-    /// leader has read the latest part, if that is not the requested position.
-    pub(super) fn on_streamed(&mut self, key: PartitionId, start: Option<(i64, i32)>) {
-        let Some(known) = self.known.get_mut(&key) else { return };
-        if let Some((offset, last_epoch)) = start {
-            *known = FetchPosition { offset, last_epoch, ..*known };
-        }
-        self.streamed.insert(key);
-    }
-
-    /// Returns the partitions that the next request must visit because of a stream.
-    pub(super) fn streamed(&self) -> impl Iterator<Item = PartitionId> {
-        self.streamed.iter().copied()
-    }
-
-    /// Returns the position from which the leader has last read a partition.
+    /// Returns the position last requested for a partition.
     pub(super) fn requested(&self, key: PartitionId) -> Option<FetchPosition> {
         self.known.get(&key).copied()
     }

@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use super::{Followed, LeaderFetcher};
 
 /// Longer than most syncs of a sound SSD or cloud volume.
-pub(super) const LINGER: Duration = Duration::from_millis(5);
+const LINGER: Duration = Duration::from_millis(5);
 /// Without new records, requests back off. They report a long sync late by at most its time divided by this.
 const REPORT_DIVISOR: u32 = 32;
 
@@ -76,6 +76,6 @@ impl LeaderFetcher {
 }
 
 /// Returns whether the leader may be waiting for a sync. It is not if it has committed records without one.
-pub(super) fn is_awaited(partition: &Partition, now: Duration) -> bool {
+fn is_awaited(partition: &Partition, now: Duration) -> bool {
     partition.has_undurable() && partition.high_watermark() <= partition.log().durable_end() && partition.can_sync(now)
 }

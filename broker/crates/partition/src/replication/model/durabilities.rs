@@ -3,17 +3,17 @@
 use goatq_controller::durability::Durability;
 
 use super::search::{SearchResult, search, walk_in_phases};
-use super::simulation::{Budget, Fault, Fetches, Majority, Scope, Simulation, Streams};
+use super::simulation::{Budget, Fault, Fetches, Majority, Scope, Simulation};
 use super::{BASE, MAX_STATES, ONCE, search_from};
 
-pub(super) const NOTHING: Budget = Budget { appends: 0, ..ONCE };
-pub(super) const THREE: Majority =
+const NOTHING: Budget = Budget { appends: 0, ..ONCE };
+const THREE: Majority =
     Majority { durability: Durability::FsyncMajority, factor: 3, stops: 0, wipes: 0, changes: 0, moves: 0 };
 
 /// Commits a record that node 2 has only in memory.
 const COMMIT: &str = "append 0, fetch 1 2, sync 0 1, fetch 1 2";
 
-pub(super) fn scope(majority: Majority, budget: Budget) -> Scope {
+fn scope(majority: Majority, budget: Budget) -> Scope {
     let nodes = majority.factor + i32::from(majority.moves > 0);
     // Other durabilities survive a lost disk or page cache only with this minimum.
     let needs_two = majority.durability == Durability::PageCache || (majority.wipes > 0 && majority.changes > 0);
@@ -88,21 +88,15 @@ fn a_majority_commits_no_record_of_an_earlier_epoch_alone() {
     check(Fault::EarlierEpochCommitted, Majority { factor: 5, ..THREE }, start);
 }
 
-fn walk_all(majority: Majority, crashes: u8, seeds: u64) {
-    walk_with(majority, None, crashes, seeds);
-}
-
 /// Long random histories, each of which must end in progress.
-pub(super) fn walk_with(majority: Majority, streams: Option<Streams>, crashes: u8, seeds: u64) {
+fn walk_all(majority: Majority, crashes: u8, seeds: u64) {
     let budget = Budget { appends: 8, crashes, fences: 4, ticks: 3, retries: 2, repeats: 2 };
     for seed in 0..seeds {
         let fetches = if seed % 3 == 0 { Fetches::Late } else { Fetches::Immediate };
         let checkpoints = seed % 2 == 0 && majority.durability != Durability::PageCache;
-        let scope = Scope { fetches, checkpoints, streams, ..scope(majority, budget) };
+        let scope = Scope { fetches, checkpoints, ..scope(majority, budget) };
         let factor = usize::try_from(majority.factor).unwrap();
-        // With the other durabilities, the ISR can shrink to the node that is then lost.
-        let is_majority = majority.durability == Durability::FsyncMajority;
-        let can_spare = is_majority && majority.wipes + majority.changes + majority.moves == 0;
+        let can_spare = majority.wipes + majority.changes + majority.moves == 0;
         let minority = if can_spare { (factor - 1) / 2 } else { 0 };
         let lost: Vec<usize> = (0..factor).cycle().skip(usize::try_from(seed % 7).unwrap()).take(minority).collect();
         let finish = |end: Simulation| end.check_progress(&lost);

@@ -44,8 +44,6 @@ pub(super) struct Node {
     pub(super) log: ModelLog,
     pub(super) high_watermark: i64,
     pub(super) role: Role,
-    /// Whether the applied metadata has this node in the ISR. Only scopes with streams keep it.
-    pub(super) is_in_sync: bool,
     /// The in-flight proposal.
     pub(super) sent: Option<IsrProposal>,
     /// Why the node halted the partition.
@@ -71,7 +69,6 @@ impl Node {
             log: ModelLog::default(),
             high_watermark: 0,
             role: Role::Idle,
-            is_in_sync: false,
             sent: None,
             halted: None,
             end: EndState::default(),
@@ -112,7 +109,6 @@ impl Node {
     pub(super) fn apply_metadata(&mut self, metadata: &Metadata, version: usize, scope: &Scope) -> Option<IsrProposal> {
         self.seen = version;
         self.brokers.clone_from(&metadata.brokers);
-        self.is_in_sync = scope.streams.is_some() && metadata.isr.contains(&self.id);
         if scope.majority.is_some() {
             self.recovery = RecoveryState::with(metadata);
         }
@@ -235,24 +231,6 @@ impl Node {
         Some((*leader, position, durable_end))
     }
 
-    /// Checks a position and reads from it, without recording anything. Returns `None` for an error.
-    pub(super) fn read(&self, position: &FetchPosition) -> Option<Response> {
-        let Role::Leads(leader) = &self.role else { return None };
-        if leader.epoch() != position.leader_epoch {
-            return None;
-        }
-        if position.last_epoch >= 0 {
-            let end = leader.end_of_epoch(position.last_epoch, &self.log)?;
-            if has_diverged(position.offset, position.last_epoch, end) {
-                return Some(Response::Diverging { epoch: end.0, end_offset: end.1 });
-            }
-        }
-        if position.offset > self.log.end() {
-            return None;
-        }
-        Some(Response::Records { records: self.log.from(position.offset), high_watermark: self.high_watermark })
-    }
-
     /// Handles a follower's fetch request.
     pub(super) fn on_fetch(
         &mut self,
@@ -261,18 +239,27 @@ impl Node {
         (sent, durable_end): (&FetchPosition, i64),
         scope: &Scope,
     ) -> (Option<Response>, Option<IsrProposal>) {
-        let records = match self.read(sent) {
-            Some(Response::Records { records, .. }) => records,
-            rejection => return (rejection, None),
-        };
         let broker_status = broker_status(&self.brokers, from);
         let Role::Leads(leader) = &mut self.role else { return (None, None) };
+        if leader.epoch() != sent.leader_epoch {
+            return (None, None);
+        }
+        if sent.last_epoch >= 0 {
+            let Some(end) = leader.end_of_epoch(sent.last_epoch, &self.log) else { return (None, None) };
+            if has_diverged(sent.offset, sent.last_epoch, end) {
+                return (Some(Response::Diverging { epoch: end.0, end_offset: end.1 }), None);
+            }
+        }
+        if sent.offset > self.log.end() {
+            return (None, None);
+        }
         let offset = if scope.fault == Some(Fault::FetchAheadCounted) { sent.offset } else { durable_end };
         let fetch = FollowerFetch { node: from, broker_epoch, offset, log_start: 0 };
         let Ok(effects) = leader.on_fetch_from(sent.offset, fetch, self.log.end(), broker_status, NOW) else {
             return (None, None);
         };
         let proposal = self.apply_effects(effects, scope);
+        let records = self.log.from(sent.offset);
         (Some(Response::Records { records, high_watermark: self.high_watermark }), proposal)
     }
 

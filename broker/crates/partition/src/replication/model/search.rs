@@ -107,7 +107,6 @@ pub(super) fn walk_in_phases(
         let weight = |event: &Event| match event {
             Event::Crash { .. } if is_outage => 2_000,
             Event::Append { .. } => 30,
-            Event::Stream(id, step) => step.weight(*id),
             _ if event.is_limited() => 1,
             Event::Sync { node } | Event::Learn { node, .. } | Event::Restart { node }
                 if hash(&(phase, node, std::mem::discriminant(event))).is_multiple_of(3) =>

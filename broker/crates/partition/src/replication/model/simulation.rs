@@ -1,33 +1,97 @@
-//! The simulated cluster and its possible next events.
+//! The simulated cluster, its possible next events and its invariants.
 
-mod cases;
 mod faults;
-mod invariants;
 mod log_end;
 mod majority;
-mod scope;
-mod stream;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fmt;
+
+use goatq_controller::election::RestartState;
 
 use super::super::follower::{FetchPosition, ReplicaLog};
 use super::super::leader::{IsrProposal, IsrResponse};
 use super::controller::{Metadata, index};
 use super::log::Record;
 use super::node::{Node, Response, Role};
-pub(super) use cases::{Case, assert_reaches};
 pub(super) use faults::Fault;
 pub(super) use log_end::EndState;
 use log_end::{Damage, Evidence};
 use majority::Action;
 pub(super) use majority::{Ending, Majority, RecoveryState};
-pub(super) use scope::{Budget, Disks, Fetches, Scope};
-use stream::{Connection, ConnectionId};
-pub(super) use stream::{StreamStep, Streams};
 
 /// Maximum in-flight fetch requests and responses per follower.
 const MAX_FETCHES: usize = 2;
+
+/// How many times each kind of event may occur.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) struct Budget {
+    pub(super) appends: u8,
+    pub(super) crashes: u8,
+    pub(super) fences: u8,
+    /// Leader lag checks.
+    pub(super) ticks: u8,
+    /// Resent proposals.
+    pub(super) retries: u8,
+    /// Duplicated messages.
+    pub(super) repeats: u8,
+}
+
+/// Which parts of a fetch can be delayed. Fewer delays allow a deeper search of other events.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) enum Fetches {
+    /// The request and the response are one event.
+    Immediate,
+    /// Responses may be delayed.
+    LateResponses,
+    /// Requests and responses may be delayed.
+    Late,
+}
+
+/// How a crash affects a disk.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) enum Disks {
+    /// Records are acknowledged after a sync, and synced records survive.
+    Synced,
+    /// Records are acknowledged immediately, and a crash may lose any of them.
+    Cached,
+    /// Records are acknowledged after a sync, but the disk returns empty or as an older copy.
+    Replaced,
+    /// As `Synced`, but one log may lose its end. Restarted replicas compare their logs before they are unfenced.
+    Damaged,
+}
+
+impl Disks {
+    /// Returns whether records are acknowledged before they are synced.
+    pub(super) fn acks_before_sync(self) -> bool {
+        self == Self::Cached
+    }
+
+    /// Returns how the controller classifies a restarted replica.
+    pub(super) fn returning(self) -> RestartState {
+        match self {
+            Self::Synced | Self::Damaged => RestartState::Complete,
+            Self::Cached => RestartState::Torn,
+            Self::Replaced => RestartState::Unknown,
+        }
+    }
+}
+
+/// The bounds of a simulation.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) struct Scope {
+    pub(super) nodes: i32,
+    pub(super) min_insync: usize,
+    pub(super) disks: Disks,
+    pub(super) fetches: Fetches,
+    /// Whether followers fetch while they sync.
+    pub(super) fetch_ahead: bool,
+    pub(super) budget: Budget,
+    /// Whether high watermarks survive a crash.
+    pub(super) checkpoints: bool,
+    pub(super) majority: Option<Majority>,
+    pub(super) fault: Option<Fault>,
+}
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(super) enum Message {
@@ -55,7 +119,6 @@ pub(super) enum Event {
     Fence { node: usize },
     Unfence { node: usize },
     Majority(Action),
-    Stream(ConnectionId, StreamStep),
 }
 
 impl Event {
@@ -66,7 +129,6 @@ impl Event {
             Learn { .. } | Sync { .. } | Fetch { .. } | Restart { .. } | Restore { .. } | Unfence { .. } => false,
             Majority(Action::Ask { .. } | Action::Compare { .. } | Action::Confirm { .. }) => false,
             Deliver { duplicate, .. } => *duplicate,
-            Self::Stream(_, step) => step.is_limited(),
             _ => true,
         }
     }
@@ -82,7 +144,6 @@ pub(super) struct Simulation {
     /// Metadata versions, from the oldest that a node still needs to the newest.
     metadata: Vec<(usize, Metadata)>,
     network: BTreeSet<Message>,
-    connections: BTreeMap<ConnectionId, Connection>,
     /// The records that any node has treated as committed, which must never be lost.
     committed: Vec<Record>,
     appended: u8,
@@ -98,9 +159,6 @@ impl fmt::Debug for Simulation {
         for node in &self.nodes {
             writeln!(f, "    {node:?}")?;
         }
-        for connection in &self.connections {
-            writeln!(f, "    {connection:?}")?;
-        }
         writeln!(f, "    newest metadata {:?}", self.newest())?;
         writeln!(f, "    committed {:?}, network {:?}", self.committed, self.network)
     }
@@ -115,7 +173,6 @@ impl Simulation {
             nodes,
             metadata,
             network: BTreeSet::new(),
-            connections: BTreeMap::new(),
             committed: Vec::new(),
             appended: 0,
             damage: Damage::NotYet,
@@ -166,10 +223,6 @@ impl Simulation {
         }
     }
 
-    pub(super) fn committed_records(&self) -> usize {
-        self.committed.len()
-    }
-
     fn newest(&self) -> &Metadata {
         &self.metadata.last().expect("there is always metadata").1
     }
@@ -194,7 +247,6 @@ impl Simulation {
             self.log_end_events(at, node, &mut events);
         }
         events.extend(self.actions().into_iter().map(Event::Majority));
-        events.extend(self.stream_events());
         for message in &self.network {
             events.push(Event::Deliver { message: message.clone(), duplicate: false });
             if budget.repeats > 0 && !matches!(message, Message::Alter { .. }) {
@@ -226,9 +278,7 @@ impl Simulation {
                 events.push(Event::Retry { node: at });
             }
         }
-        if self.scope.streams.is_none()
-            && let Some((to, sent, durable_end)) = node.next_fetch(&self.scope)
-        {
+        if let Some((to, sent, durable_end)) = node.next_fetch(&self.scope) {
             let message = Message::Fetch { from: node.id, to, broker_epoch: node.broker_epoch, sent, durable_end };
             let concerns = |message: &&Message| match message {
                 Message::Fetch { from, .. } => *from == node.id,
@@ -290,7 +340,6 @@ impl Simulation {
             Event::LoseEnd { node, kept, evidence } => self.lose_end(*node, *kept, *evidence),
             Event::Restore { node } => self.restore(*node),
             Event::Majority(action) => self.act(action),
-            Event::Stream(id, step) => self.stream(*id, *step),
             Event::Fence { node } => {
                 self.scope.budget.fences -= 1;
                 let (id, scope) = (self.nodes[*node].id, self.scope);
@@ -364,7 +413,6 @@ impl Simulation {
         let id = self.nodes[node].id;
         self.nodes[node].crash(kept, &self.scope);
         self.forget_destroyed();
-        self.disconnect(node);
         self.network.retain(|message| match message {
             Message::Fetch { to, .. } | Message::Response { to, .. } | Message::Altered { to, .. } => *to != id,
             Message::Alter { .. } | Message::Confirm { .. } => true,
@@ -421,7 +469,6 @@ impl Simulation {
 
     /// Drops messages and metadata that can no longer have an effect, to reduce the state space.
     fn prune(&mut self) {
-        self.prune_connections();
         let known: Vec<i32> = self.nodes.iter().map(|node| node.leader_epoch).collect();
         let newest = self.newest().leader_epoch;
         let marks = self.newest().marks.clone();
@@ -441,5 +488,65 @@ impl Simulation {
             at += 1;
             *version > slowest || at > last
         });
+    }
+
+    fn check(&mut self, before: &[(bool, i64)]) -> Result<(), Violation> {
+        if self.damage == Damage::Unnoticed {
+            let short = self.nodes.iter().find(|node| node.log.end() < node.high_watermark);
+            return short.map_or(Ok(()), |node| Err(format!("node {} truncated below its high watermark", node.id)));
+        }
+        for (at, (was_up, high_watermark)) in before.iter().enumerate() {
+            let node = &self.nodes[at];
+            if let Some(halted) = &node.halted {
+                return Err(format!("node {at} stopped: {halted}"));
+            }
+            if *was_up && node.up && !node.is_removed() && node.high_watermark < *high_watermark {
+                return Err(format!("the high watermark of node {at} decreased"));
+            }
+            let visible = node.log.below(node.high_watermark);
+            let common = visible.len().min(self.committed.len());
+            if visible[..common] != self.committed[..common] {
+                return Err(format!("node {at} exposes records that differ from the committed ones"));
+            }
+            if visible.len() > common {
+                self.committed = visible.to_vec();
+            }
+        }
+        self.check_leaders()?;
+        self.check_eligible()
+    }
+
+    fn check_leaders(&self) -> Result<(), Violation> {
+        let newest = self.newest();
+        let mut epochs = BTreeSet::new();
+        for node in &self.nodes {
+            let Role::Leads(leader) = &node.role else { continue };
+            if !epochs.insert(leader.epoch()) {
+                return Err(format!("two leaders in epoch {}", leader.epoch()));
+            }
+            let is_newest = leader.epoch() == newest.leader_epoch;
+            if is_newest && !node.log.records.starts_with(&self.committed) {
+                return Err(format!("leader {} lacks committed records", node.id));
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that every replica eligible for leadership has the committed records that the controller expects.
+    fn check_eligible(&self) -> Result<(), Violation> {
+        let newest = self.newest();
+        for id in newest.isr.iter().chain(&newest.elr) {
+            let node = &self.nodes[index(*id)];
+            // A loss only becomes visible when the node restarts.
+            let lossy = self.scope.disks != Disks::Synced && (!node.up || node.end.is_starting());
+            let trusted = match self.scope.majority {
+                Some(_) => self.trusted_records(node),
+                None => (!lossy).then_some(&node.log.records[..node.log.durable]),
+            };
+            if trusted.is_some_and(|records| !records.starts_with(&self.committed)) {
+                return Err(format!("replica {id} is eligible to lead but lacks committed records"));
+            }
+        }
+        Ok(())
     }
 }

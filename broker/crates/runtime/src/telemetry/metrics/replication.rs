@@ -107,19 +107,3 @@ impl Collector for MajorityCounts {
         Ok(())
     }
 }
-
-/// The counters of `replica.fetch.streaming.enable`.
-#[doc(hidden)]
-#[derive(Debug, Default)]
-pub struct StreamCounts {
-    /// The parts with records that this leader has sent after the first part of a stream.
-    pub unrequested_responses: Count,
-}
-
-impl Collector for StreamCounts {
-    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        let help = "Responses with records that were sent to a follower without waiting for its next fetch.";
-        Metric::counter(&mut encoder, "goatq_replication_streamed_responses", help)?
-            .count(&[], self.unrequested_responses.get())
-    }
-}

@@ -51,16 +51,10 @@ pub(in crate::replication::model) enum Fault {
     FormerSyncsForgotten,
     /// A follower confirms a change that its leader may not have applied.
     FollowerConfirmsFirst,
-    /// The leader counts a stream's cursor as acknowledged.
-    CursorAcknowledged,
-    /// A follower applies a part at its own position, although it has dropped an earlier one.
-    PartAppliedAfterGap,
-    /// A report is built from the synced log, with the stream's epoch, although the follower has left that epoch.
-    ReportPassesFence,
 }
 
 impl Fault {
-    /// The faults that need no majority and no stream. The others have tests in `durabilities.rs` and `streams.rs`.
+    /// The faults that need no majority. Each of the others has a test in `durabilities.rs`.
     pub(in crate::replication::model) const ALL: [Self; 15] = [
         Self::HighWatermarkBeforeIsr,
         Self::PartitionEpochNotChecked,
@@ -97,7 +91,7 @@ impl Fault {
             Self::LossyStaysEligible => (2, Budget { crashes: 1, ..none }),
             Self::TornEndTrusted | Self::ShortReplicaReturns => (1, Budget { crashes: 1, fences: 1, ..none }),
             Self::CheckpointTakenForEnd => (1, Budget { appends: 0, crashes: 2, fences: 1, ..none }),
-            _ => unreachable!("{self:?} needs a majority or a stream"),
+            _ => unreachable!("{self:?} needs a majority"),
         };
         let disks = match self {
             Self::BrokerEpochNotChecked | Self::LossyStaysEligible => Disks::Cached,
@@ -116,7 +110,6 @@ impl Fault {
             budget,
             checkpoints: false,
             majority: None,
-            streams: None,
             fault: Some(self),
         }
     }

@@ -221,7 +221,6 @@ impl Simulation {
             for event in self.events() {
                 let is_wanted = match &event {
                     Event::Restart { node } => !lost.contains(node),
-                    Event::Stream(..) => false,
                     Event::Learn { version, .. } => self.metadata.last().is_some_and(|(last, _)| last == version),
                     _ => !event.is_limited(),
                 };
@@ -229,7 +228,6 @@ impl Simulation {
                     self.apply(&event)?;
                 }
             }
-            self.exchange(|_| true)?;
             self.spread_metadata();
             let newest = self.newest();
             let is_settled = !lost.is_empty() || (newest.marks.is_empty() && !newest.image().is_reassigning());
@@ -260,8 +258,7 @@ impl Simulation {
         self.apply(event)
     }
 
-    /// Applies steps such as `append 0, fetch 1 2` outside the budget, but within that of streams. A crash loses all
-    /// that is not synced.
+    /// Applies steps such as `append 0, fetch 1 2` outside the budget. A crash loses all that is not synced.
     pub(in crate::replication::model) fn after(mut self, script: &str) -> Self {
         self.has_slow_disks = true;
         for (verb, nodes) in script.split(',').filter_map(|step| step.trim().split_once(' ')) {
@@ -275,7 +272,7 @@ impl Simulation {
                     "fence" => Event::Fence { node },
                     "unfence" => Event::Unfence { node },
                     "learn" => Event::Learn { node, version: self.metadata.last().map_or(0, |(version, _)| *version) },
-                    _ => self.stream_event(verb, node),
+                    _ => panic!("unknown step {verb}"),
                 };
                 self.force(&event).expect("the script alone violates nothing");
             }
