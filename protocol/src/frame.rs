@@ -83,7 +83,8 @@ pub fn encode_response_parts<R: Response>(
 }
 
 fn write_response<R: Response>(correlation_id: i32, response: &R, version: i16) -> Result<Writer, EncodeError> {
-    let mut writer = Writer::new();
+    // Most responses name one partition, and then need no second allocation.
+    let mut writer = Writer::with_capacity(128);
     writer.i32(0);
     write_response_header(&mut writer, R::API, version, correlation_id);
     finish_frame(writer, response, version)

@@ -48,6 +48,10 @@ impl Writer {
         Self::default()
     }
 
+    pub(crate) fn with_capacity(bytes: usize) -> Self {
+        Self { buffer: BytesMut::with_capacity(bytes), ..Self::default() }
+    }
+
     /// Returns whether compact lengths and tagged fields are written.
     pub fn flexible(&self) -> bool {
         self.flexible

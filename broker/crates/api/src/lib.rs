@@ -113,6 +113,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use bytestring::ByteString;
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use goatq_auth::quotas::QuotaType;
 use goatq_net::service::Peer;
 use goatq_net::{Chunk, CloseReason, ConnectionInfo, Outcome, Reply, Service, Started};
@@ -335,8 +337,9 @@ pub(crate) enum Stage<F> {
     Completed(Outcome),
     /// The request has to wait.
     Waiting(F),
-    /// The request has to wait, and blocks later requests on the connection until it completes.
-    Exclusive(F),
+    /// The request has to wait, and blocks later requests on the connection until it completes. That is rare, and
+    /// its state must not add to the size of `F`.
+    Exclusive(BoxFuture<'static, Outcome>),
 }
 
 /// Times a request. Time before it first waits counts as processing time, the remainder as wait time.
@@ -381,12 +384,13 @@ impl Stopwatch {
     }
 
     /// Records the time so far as processing time and the time spent in `remaining` as wait time.
-    async fn waiting(self, remaining: impl Future<Output = Outcome>) -> Outcome {
+    fn waiting(self, remaining: impl Future<Output = Outcome>) -> impl Future<Output = Outcome> {
         let worked = self.worked();
-        let outcome = remaining.await;
-        let waited = self.worked().saturating_sub(worked);
-        self.record(worked, waited);
-        outcome
+        // An `async fn` would hold `remaining` twice.
+        remaining.map(move |outcome| {
+            self.record(worked, self.worked().saturating_sub(worked));
+            outcome
+        })
     }
 
     /// Runs a handler, counting its first poll as processing time.

@@ -26,7 +26,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use futures_util::future::{BoxFuture, Either};
+use futures_util::future::BoxFuture;
 use goatq_auth::quotas::QuotaType;
 use goatq_net::Outcome;
 use goatq_partition::validate::ValidationMode;
@@ -97,13 +97,9 @@ struct OffloadedAppend {
 
 pub(crate) fn start(cx: RequestContext, request: ProduceRequest) -> Stage<impl Future<Output = Outcome>> {
     if new_partitions::are_awaited(&cx, &request) {
-        return Stage::Exclusive(Either::Right(append_after_wait(cx, request)));
+        return Stage::Exclusive(append_after_wait(cx, request));
     }
-    match start_appends(cx, request) {
-        Stage::Completed(outcome) => Stage::Completed(outcome),
-        Stage::Waiting(rest) => Stage::Waiting(Either::Left(rest)),
-        Stage::Exclusive(rest) => Stage::Exclusive(Either::Left(rest)),
-    }
+    start_appends(cx, request)
 }
 
 fn append_after_wait(cx: RequestContext, request: ProduceRequest) -> BoxFuture<'static, Outcome> {
@@ -111,7 +107,8 @@ fn append_after_wait(cx: RequestContext, request: ProduceRequest) -> BoxFuture<'
         new_partitions::wait(&cx, &request).await;
         match start_appends(cx, request) {
             Stage::Completed(outcome) => outcome,
-            Stage::Waiting(rest) | Stage::Exclusive(rest) => rest.await,
+            Stage::Waiting(rest) => rest.await,
+            Stage::Exclusive(rest) => rest.await,
         }
     })
 }
@@ -146,17 +143,19 @@ fn start_appends(cx: RequestContext, request: ProduceRequest) -> Stage<impl Futu
     // Appends that need no fsync may already be complete.
     pending.retain(|pending| !pending.is_satisfied(&cx, acks));
     let waits_for_acks = acks != Acks::None || cx.connection.is_due_to_wait(cx.size);
-    let is_complete = !blocks_connection && (pending.is_empty() || !waits_for_acks);
-    if acks == Acks::None && (is_complete || (!blocks_connection && first_failure(&responses).is_some())) {
-        return Stage::Completed(complete_without_acks(&cx, responses));
-    }
-    if is_complete {
-        return Stage::Completed(build_reply(&cx, throttle_time_ms, responses));
-    }
     let timeout = if acks == Acks::None { MAX_WAIT_WITHOUT_ACKS } else { timeout };
-    let deadline = Instant::now() + timeout;
-    let mut rule = AckRule { acks, deadline, would_duplicate: acks != Acks::None && !is_idempotent };
-    let completion = async move {
+    let would_duplicate = acks != Acks::None && !is_idempotent;
+    // As in Kafka, the timeout starts after the last append.
+    let rule = move || AckRule { acks, deadline: Instant::now() + timeout, would_duplicate };
+    if !blocks_connection {
+        let is_refused = acks == Acks::None && first_failure(&responses).is_some();
+        if pending.is_empty() || !waits_for_acks || is_refused {
+            return Stage::Completed(complete(&cx, acks, throttle_time_ms, responses));
+        }
+        return Stage::Waiting(complete_after_acks(cx, rule(), pending, throttle_time_ms, responses));
+    }
+    // Later requests on the connection may come from the same producer, and must not overtake a deferred append.
+    Stage::Exclusive(Box::pin(async move {
         pending.extend(append_remaining(&cx, &mut appends, offloaded, &mut unverified, &mut responses).await);
         if let Some(id) = transaction
             && !unverified.is_empty()
@@ -164,23 +163,32 @@ fn start_appends(cx: RequestContext, request: ProduceRequest) -> Stage<impl Futu
             pending.extend(transaction::verify_and_append(&cx, &id, &mut appends, unverified, &mut responses).await);
         }
         drop(appends);
-        if blocks_connection {
-            // As in Kafka, the timeout starts after the last append.
-            rule.deadline = Instant::now() + timeout;
-            pipeline::record_refusals(&cx, &not_appended, &responses);
+        pipeline::record_refusals(&cx, &not_appended, &responses);
+        if !waits_for_acks {
+            pending.clear();
         }
-        if acks == Acks::None {
-            if waits_for_acks {
-                // Only to slow the producer down. A timeout is no reason to close its connection.
-                wait_for_acks(&cx, rule, pending, &mut []).await;
-            }
-            return complete_without_acks(&cx, responses);
-        }
-        wait_for_acks(&cx, rule, pending, &mut responses).await;
-        build_reply(&cx, throttle_time_ms, responses)
-    };
-    // Later requests on the connection may come from the same producer, and must not overtake a deferred append.
-    if blocks_connection { Stage::Exclusive(completion) } else { Stage::Waiting(completion) }
+        complete_after_acks(cx, rule(), pending, throttle_time_ms, responses).await
+    }))
+}
+
+async fn complete_after_acks(
+    cx: RequestContext,
+    rule: AckRule,
+    pending: Vec<PendingAck>,
+    throttle_time_ms: i32,
+    mut responses: Vec<TopicProduceResponse>,
+) -> Outcome {
+    // A producer without acks waits only to slow down. A timeout is no reason to close its connection.
+    let updated = if rule.acks == Acks::None { &mut [] } else { &mut responses[..] };
+    wait_for_acks(&cx, rule, pending, updated).await;
+    complete(&cx, rule.acks, throttle_time_ms, responses)
+}
+
+fn complete(cx: &RequestContext, acks: Acks, throttle_time_ms: i32, responses: Vec<TopicProduceResponse>) -> Outcome {
+    match acks {
+        Acks::None => complete_without_acks(cx, responses),
+        Acks::Leader | Acks::AllInSync => build_reply(cx, throttle_time_ms, responses),
+    }
 }
 
 /// Appends the batches that the first stage offloaded, and moves those that begin a transaction to `unverified`.
