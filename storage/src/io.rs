@@ -35,6 +35,7 @@ use rustix::io::Errno;
 pub(crate) mod arena;
 pub(crate) mod block_on;
 pub mod blocking;
+mod blocks;
 mod buffers;
 pub mod conformance;
 pub mod direct;
@@ -52,6 +53,8 @@ pub(crate) mod waits;
 /// It owns all its buffers.
 pub type IoFuture<T> = Pin<Box<dyn Future<Output = io::Result<T>> + Send + 'static>>;
 
+#[doc(hidden)]
+pub use blocks::Blocks;
 pub(crate) use buffers::BufferPool;
 pub use direct::{AlignedBuffer, DirectFile, DirectMode};
 #[doc(hidden)]

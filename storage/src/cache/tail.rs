@@ -20,7 +20,7 @@ use goatq_protocol::record::Batch;
 use parking_lot::Mutex;
 
 use super::readers::Readers;
-use crate::io::arena::{Arena, MAX_AGE_TICKS};
+use crate::io::arena::{Arena, ArenaCopy, MAX_AGE_TICKS};
 
 /// Batches up to this size are copied into their own allocation, so that a small slice does not pin a large request
 /// buffer.
@@ -41,6 +41,8 @@ const BASE_BYTES: u64 = 64 << 20;
 pub(crate) struct Held {
     pub(crate) chunks: [Bytes; 2],
     is_in_arena: bool,
+    /// The bytes of the arena that were skipped to align it.
+    gap: usize,
 }
 
 /// The memory budget shared by all tail caches of a directory, tracked as a position in the stream of appended bytes.
@@ -79,10 +81,12 @@ impl TailBudget {
         self.limit.swap(limit, Ordering::Relaxed) > limit
     }
 
-    /// Prepares a batch for staging and caching.
-    pub(crate) fn hold(&self, batch: &Batch, uses_page_cache: bool) -> Held {
-        let copy = if uses_page_cache { None } else { self.arena.copy(batch.chunks()) };
-        copy.map_or_else(|| owned(batch.to_chunks()), |chunks| Held { chunks, is_in_arena: true })
+    /// Prepares a batch for staging and caching. It goes to `position` in its segment.
+    pub(crate) fn hold(&self, batch: &Batch, position: u64, uses_page_cache: bool) -> Held {
+        match if uses_page_cache { None } else { self.arena.copy(batch.chunks(), position) } {
+            Some(ArenaCopy { parts, gap }) => Held { chunks: parts, is_in_arena: true, gap },
+            None => owned(batch.to_chunks()),
+        }
     }
 
     /// Returns the bytes that have been appended to all logs.
@@ -119,12 +123,12 @@ impl TailBudget {
 /// Prepares a batch's header and body for caching. A small batch is copied into its own allocation.
 fn owned([head, body]: [Bytes; 2]) -> Held {
     if body.len() > COPY_BYTES {
-        return Held { chunks: [head, body], is_in_arena: false };
+        return Held { chunks: [head, body], is_in_arena: false, gap: 0 };
     }
     let mut whole = Vec::with_capacity(head.len() + body.len());
     whole.extend_from_slice(&head);
     whole.extend_from_slice(&body);
-    Held { chunks: [Bytes::from(whole), Bytes::new()], is_in_arena: false }
+    Held { chunks: [Bytes::from(whole), Bytes::new()], is_in_arena: false, gap: 0 }
 }
 
 #[derive(Clone, Debug)]
@@ -182,13 +186,13 @@ impl Tail {
         &mut self,
         budget: &TailBudget,
         (base_offset, last_offset): (i64, i64),
-        Held { chunks, is_in_arena }: Held,
+        Held { chunks, is_in_arena, gap }: Held,
         pinned: i64,
     ) -> bool {
         let len = (chunks[0].len() + chunks[1].len()) as u64;
         self.unread = self.unread.saturating_add(len);
         // Charge uncached batches too: they may share an allocation with batches that other logs cache.
-        let (stamp, sweep) = budget.charge(len + OVERHEAD);
+        let (stamp, sweep) = budget.charge(len + OVERHEAD + gap as u64);
         self.appended_bytes += len + OVERHEAD;
         self.batches.push_back(CachedBatch {
             base_offset,

@@ -3,6 +3,9 @@
 //! Batches are copied into *chunks* in the order of their arrival, and a chunk is reused once all of them are dropped.
 //! Faulting in a new chunk can take milliseconds, so a background task does that, and an append that finds no chunk
 //! does without. For the same reason, a chunk goes back to the system only when it is old or exceeds the limit.
+//!
+//! A large batch has the same alignment in its chunk as in its segment. A direct write then needs no copy of its whole
+//! blocks.
 
 use std::fmt;
 
@@ -20,6 +23,9 @@ const SPARE_CHUNKS: usize = 4;
 const SLACK_CHUNKS: usize = 12;
 /// The arena looks for chunks after this many bytes within a tick. A nearly idle directory therefore has none.
 const SUPPLY_INTERVAL_BYTES: usize = 1 << 20;
+
+/// The gap that aligns a batch is at most its size divided by this.
+const GAP_DIVISOR: usize = 8;
 
 /// Batches and unused chunks are kept for this many calls of [`Arena::trim`].
 pub(crate) const MAX_AGE_TICKS: usize = 30;
@@ -61,6 +67,16 @@ impl Chunks {
         self.free.len() < SPARE_CHUNKS && self.count() < self.limit
     }
 
+    /// Skips to the alignment of this file position, if a batch of `len` bytes is worth the gap. Returns the gap.
+    fn align(&mut self, position: u64, len: usize) -> usize {
+        let Some(current) = &mut self.current else { return 0 };
+        let gap = (position as usize).wrapping_sub(current.as_ptr().addr()) % ALIGNMENT;
+        if gap == 0 || gap > current.len().min(len / GAP_DIVISOR) {
+            return 0;
+        }
+        current.split_to(gap).len()
+    }
+
     /// Takes `len` bytes from one chunk, or from two. The first part holds at least a batch header.
     fn take(&mut self, len: usize) -> Option<(Pages, Option<Pages>)> {
         if let Some(current) = self.current.as_mut().filter(|current| current.len() >= len) {
@@ -75,6 +91,13 @@ impl Chunks {
             None => (start, None),
         })
     }
+}
+
+/// A batch in the arena.
+pub(crate) struct ArenaCopy {
+    pub(crate) parts: [Bytes; 2],
+    /// The unused bytes before it.
+    pub(crate) gap: usize,
 }
 
 /// The chunks of one log directory. Responses to slow consumers can hold on to chunks, which count against the limit.
@@ -101,9 +124,10 @@ impl Arena {
         (self.chunks.lock().count() * CHUNK_BYTES) as u64
     }
 
-    /// Copies a batch, given in two parts. Returns `None` if no memory is ready for it.
-    pub(crate) fn copy(&self, [head, body]: [&[u8]; 2]) -> Option<[Bytes; 2]> {
-        let (mut first, mut second) = self.allocate(head.len() + body.len())?;
+    /// Copies a batch, given in two parts, that goes to `position` in its segment. Returns `None` if no memory is ready
+    /// for it.
+    pub(crate) fn copy(&self, [head, body]: [&[u8]; 2], position: u64) -> Option<ArenaCopy> {
+        let (gap, (mut first, mut second)) = self.allocate(head.len() + body.len(), position)?;
         let mut rests = [head, body];
         for mut target in [&mut *first].into_iter().chain(second.as_deref_mut()) {
             for rest in &mut rests {
@@ -112,10 +136,10 @@ impl Arena {
                 (target, *rest) = (&mut target[count..], &rest[count..]);
             }
         }
-        Some([Bytes::from_owner(first), second.map(Bytes::from_owner).unwrap_or_default()])
+        Some(ArenaCopy { parts: [Bytes::from_owner(first), second.map(Bytes::from_owner).unwrap_or_default()], gap })
     }
 
-    fn allocate(&self, len: usize) -> Option<(Pages, Option<Pages>)> {
+    fn allocate(&self, len: usize, position: u64) -> Option<(usize, (Pages, Option<Pages>))> {
         if len > CHUNK_BYTES {
             return None;
         }
@@ -133,7 +157,7 @@ impl Arena {
         }
         // A trickle would otherwise fill one chunk per tick, and keep them all.
         let is_trickle = chunks.current.is_none() && !chunks.is_loaded;
-        if is_trickle { None } else { chunks.take(len) }
+        if is_trickle { None } else { Some((chunks.align(position, len), chunks.take(len)?)) }
     }
 
     /// Adds chunks as they are needed. Never returns, and blocks its thread for each chunk.
@@ -186,13 +210,13 @@ mod tests {
     fn chunks_are_reused_only_after_their_batches_and_returned_when_idle() {
         let arena = Arena::default();
         arena.set_limit(14 << 20);
-        assert!(arena.copy([b"a", b"b"]).is_none() && arena.bytes() == 0);
+        assert!(arena.copy([b"a", b"b"], 0).is_none() && arena.bytes() == 0);
         let content = |number: usize| vec![number as u8; 1 + number * 7919 % 900_000];
-        assert!(arena.copy([b"", &vec![0; SUPPLY_INTERVAL_BYTES]]).is_none());
+        assert!(arena.copy([b"", &vec![0; SUPPLY_INTERVAL_BYTES]], 0).is_none());
         let mut held = VecDeque::new();
         for number in 0..200 {
             arena.supply();
-            held.push_back((number, arena.copy([b"head", &content(number)]).unwrap()));
+            held.push_back((number, arena.copy([b"head", &content(number)], number as u64).unwrap().parts));
             // The first batch stays, as in the response to a stalled consumer.
             if held.len() > 5 {
                 held.remove(1);
@@ -216,12 +240,35 @@ mod tests {
     }
 
     #[test]
+    fn large_batches_are_aligned_as_in_their_segments() {
+        let arena = Arena::default();
+        arena.set_limit(16 << 20);
+        let copy = |len: usize, position: u64| {
+            arena.supply();
+            arena.copy([b"", &vec![7; len]], position).unwrap()
+        };
+        arena.chunks.lock().is_loaded = true;
+        copy(100, 0);
+        let mut split_batches = 0;
+        for position in (0..100).map(|number| number * 7919) {
+            let ArenaCopy { parts: [first, second], gap } = copy(70_000, position);
+            assert!(gap < ALIGNMENT && first.as_ptr().addr() % ALIGNMENT == position as usize % ALIGNMENT);
+            if !second.is_empty() {
+                assert!((position as usize + first.len()).is_multiple_of(ALIGNMENT));
+                split_batches += 1;
+            }
+            assert!(copy(800, position).gap <= 100);
+        }
+        assert!(split_batches > 0);
+    }
+
+    #[test]
     fn held_batches_cannot_exceed_the_limit() {
         let arena = Arena::default();
         arena.set_limit(2 << 20);
         let copy = |_| {
             arena.supply();
-            arena.copy([b"", &vec![7; 1 << 20]])
+            arena.copy([b"", &vec![7; 1 << 20]], 0)
         };
         assert_eq!((Vec::from_iter((0..20).filter_map(copy)).len(), arena.bytes()), (4, 4 << 20));
     }

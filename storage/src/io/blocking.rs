@@ -149,7 +149,7 @@ impl Driver for Threads {
     fn write(&self, file: Arc<OpenFile>, mut write: DirectWrite) -> IoFuture<AlignedBuffer> {
         self.run(move || {
             write_fully(&file, &mut write)?;
-            Ok(write.buffer)
+            Ok(write.blocks.buffer)
         })
     }
 

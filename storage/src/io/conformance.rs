@@ -273,8 +273,30 @@ async fn direct(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     let bytes: Vec<u8> = content.chunks(ALIGNMENT).map(|part| part[0]).collect();
     assert_eq!(bytes, [3, 2, 4, 1, 5, 0]);
     assert!(content.chunks(ALIGNMENT).all(|part| part.iter().all(|byte| *byte == part[0])));
+    shared_blocks(disk, &dir.join("shared")).await?;
     mixed_direct_and_buffered_writes(disk, &dir.join("plain")).await?;
     direct_reads(disk, &dir.join("read")).await
+}
+
+/// Checks a write whose blocks alternate between the buffer and other memory.
+async fn shared_blocks(disk: &dyn Disk, path: &Path) -> io::Result<()> {
+    let chunk = |byte: u8| {
+        let mut pages = super::syscall::Pages::new(3 * ALIGNMENT)?;
+        pages.fill(byte);
+        let start = usize::from(byte);
+        io::Result::Ok(bytes::Bytes::from_owner(pages).slice(start..2 * ALIGNMENT + start + 1))
+    };
+    let chunks = (0..100).map(chunk).collect::<io::Result<Vec<_>>>()?;
+    let blocks = super::Blocks::gather(AlignedBuffer::new(101 * ALIGNMENT), &chunks).expect("the buffer has room");
+    assert_eq!(blocks.shared.len(), chunks.len());
+    let file = disk.open_direct(path, OpenMode::Create)?;
+    let buffer = file.write_blocks(blocks, ALIGNMENT as u64, DirectMode::Durable).await?;
+    assert_eq!(buffer.len(), 100 * ALIGNMENT, "the buffer is returned");
+    let mut expected = chunks.concat();
+    expected.resize(201 * ALIGNMENT, 0);
+    assert_eq!(file.len()?, 202 * ALIGNMENT as u64);
+    assert!(read(&*disk.open(path, OpenMode::Read)?, ALIGNMENT as u64, expected.len())? == expected);
+    Ok(())
 }
 
 /// Checks that uncached data can be read with direct I/O, where supported.

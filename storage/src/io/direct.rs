@@ -6,7 +6,7 @@ use std::{
     ops::Deref,
 };
 
-use super::{IoFuture, syscall::Pages};
+use super::{Blocks, IoFuture, syscall::Pages};
 
 /// Required alignment of the file offset, length and memory address in direct I/O. Disks with larger sectors get
 /// buffered writes.
@@ -34,6 +34,19 @@ pub trait DirectFile: Send + Sync + fmt::Debug {
     /// Writes the whole buffer at `offset`, a multiple of [`ALIGNMENT`], and returns the buffer. Concurrent writes must
     /// not overlap unless their bytes are identical. After an error the content of the range is unknown.
     fn write(&self, buffer: AlignedBuffer, offset: u64, mode: DirectMode) -> IoFuture<AlignedBuffer>;
+
+    /// Like [`Self::write`], for blocks of which only some are in the buffer. By default it copies the others.
+    #[doc(hidden)]
+    fn write_blocks(&self, blocks: Blocks, offset: u64, mode: DirectMode) -> IoFuture<AlignedBuffer> {
+        if blocks.shared.is_empty() {
+            return self.write(blocks.buffer, offset, mode);
+        }
+        let mut whole = AlignedBuffer::new(blocks.len());
+        let fits = blocks.slices_from(0).all(|slice| whole.push(slice));
+        debug_assert!(fits, "the buffer has this capacity");
+        let written = self.write(whole, offset, mode);
+        Box::pin(async move { written.await.map(|_| blocks.buffer) })
+    }
 
     /// Waits for all in-flight writes on this handle, including those whose futures were dropped. Call it before
     /// writing different data to their range. Blocks, and times out after 30 seconds.

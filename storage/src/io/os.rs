@@ -83,7 +83,7 @@ pub enum SyncKind {
 #[derive(Debug)]
 pub struct DirectWrite {
     /// All the data to write.
-    pub(super) buffer: AlignedBuffer,
+    pub(super) blocks: super::Blocks,
     /// The file offset to write at.
     pub(super) offset: u64,
     /// Number of bytes already written.

@@ -196,7 +196,7 @@ impl Driver for RingDriver {
         let operation = self.run(Operation::Write { file, write });
         Box::pin(async move {
             match operation.await? {
-                Operation::Write { write, .. } => Ok(write.buffer),
+                Operation::Write { write, .. } => Ok(write.blocks.buffer),
                 _ => Err(io::ErrorKind::InvalidData.into()),
             }
         })
@@ -287,7 +287,7 @@ fn finish(mut pending: Pending, result: io::Result<usize>) -> Option<Pending> {
         (Operation::Write { .. }, Ok(0)) => Err(io::ErrorKind::WriteZero.into()),
         (Operation::Write { write, .. }, Ok(count)) => {
             write.done += count;
-            if write.done < write.buffer.len() {
+            if write.done < write.blocks.len() {
                 return Some(pending);
             }
             Ok(())

@@ -8,9 +8,10 @@ use futures_util::{FutureExt, StreamExt, TryFutureExt, TryStreamExt, stream};
 use super::WriteScope;
 use super::write_lock::WriteLock;
 use crate::io::scheduler::{IoClass, IoScheduler, Permit};
-use crate::io::{BufferPool, DirectFile, DirectMode};
+use crate::io::{Blocks, BufferPool, DirectFile, DirectMode};
 
-/// Maximum size of one write. Larger writes do not increase disk throughput.
+/// Maximum size of one write. Larger writes do not increase disk throughput. Its 256 blocks also stay below the
+/// kernel's limit of 1,024 slices.
 const MAX_PIECE_BYTES: usize = 1 << 20;
 
 /// The sizes of the buffers. The I/O scheduler counts a write as its buffer's size, and so bounds their memory.
@@ -127,13 +128,9 @@ impl Buffers {
 
     async fn write_piece(&self, piece: BlockWrite, mode: DirectMode, permit: Permit) -> io::Result<()> {
         let size = piece.buffer_index();
-        let mut buffer = self.0[size].take();
-        if !piece.chunks.iter().all(|chunk| buffer.push(chunk)) {
-            return Err(io::ErrorKind::InvalidInput.into());
-        }
-        buffer.pad();
+        let blocks = Blocks::gather(self.0[size].take(), &piece.chunks).ok_or(io::ErrorKind::InvalidInput)?;
         drop(piece.chunks);
-        let buffer = piece.file.write(buffer, piece.position, mode).await?;
+        let buffer = piece.file.write_blocks(blocks, piece.position, mode).await?;
         self.0[size].give_back(buffer);
         permit.complete();
         Ok(())

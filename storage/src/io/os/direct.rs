@@ -1,14 +1,21 @@
 //! Direct I/O with `O_DIRECT`. On file systems without it, or with sectors above 4 KiB, writes are buffered and direct
 //! reads are rejected.
 
-use std::{fs::File, io, os::unix::fs::OpenOptionsExt, path::Path, sync::Arc, time::Duration};
+use std::{
+    fs::File,
+    io::{self, IoSlice},
+    os::unix::fs::OpenOptionsExt,
+    path::Path,
+    sync::Arc,
+    time::Duration,
+};
 
 use parking_lot::{Condvar, Mutex};
 use rustix::{fs::OFlags, io::Errno};
 
-use super::{DirectRead, DirectWrite, Driver, MAX_IO_BYTES, OpenFile, OsDisk, SyncKind, options, retry, sync_file};
+use super::{DirectRead, DirectWrite, Driver, OpenFile, OsDisk, SyncKind, options, retry, sync_file};
 use crate::io::waits::assert_may_wait;
-use crate::io::{AlignedBuffer, DirectFile, DirectMode, IoFuture, OpenMode};
+use crate::io::{AlignedBuffer, Blocks, DirectFile, DirectMode, IoFuture, OpenMode};
 
 /// A write that takes longer than this is considered hung.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -106,8 +113,12 @@ impl<D: Driver> DirectFile for OsDirect<D> {
     }
 
     fn write(&self, buffer: AlignedBuffer, offset: u64, mode: DirectMode) -> IoFuture<AlignedBuffer> {
+        self.write_blocks(buffer.into(), offset, mode)
+    }
+
+    fn write_blocks(&self, blocks: Blocks, offset: u64, mode: DirectMode) -> IoFuture<AlignedBuffer> {
         let _in_flight = InFlightGuard::begin(&self.writes);
-        self.driver.write(self.file.clone(), DirectWrite { buffer, offset, done: 0, mode, _in_flight })
+        self.driver.write(self.file.clone(), DirectWrite { blocks, offset, done: 0, mode, _in_flight })
     }
 
     fn wait_until_idle(&self) -> io::Result<()> {
@@ -146,10 +157,9 @@ pub(in crate::io) fn read_direct(file: &File, read: &mut DirectRead) -> io::Resu
 
 /// Writes the remaining bytes, and syncs them if the write must be durable. Blocks.
 pub(in crate::io) fn write_fully(file: &File, write: &mut DirectWrite) -> io::Result<()> {
-    while write.done < write.buffer.len() {
-        let end = write.buffer.len().min(write.done + MAX_IO_BYTES);
-        let remaining = &write.buffer[write.done..end];
-        match write_or_buffer(file, remaining, write.offset + write.done as u64)? {
+    while write.done < write.blocks.len() {
+        let remaining: Vec<_> = write.blocks.slices_from(write.done).map(IoSlice::new).collect();
+        match write_or_buffer(file, &remaining, write.offset + write.done as u64)? {
             0 => return Err(io::ErrorKind::WriteZero.into()),
             count => write.done += count,
         }
@@ -158,8 +168,8 @@ pub(in crate::io) fn write_fully(file: &File, write: &mut DirectWrite) -> io::Re
 }
 
 /// Writes once. If the file system rejects the alignment, switches the descriptor to buffered writes for good.
-fn write_or_buffer(file: &File, bytes: &[u8], offset: u64) -> io::Result<usize> {
-    let write = || retry(|| rustix::io::pwrite(file, bytes, offset));
+fn write_or_buffer(file: &File, slices: &[IoSlice<'_>], offset: u64) -> io::Result<usize> {
+    let write = || retry(|| rustix::io::pwritev(file, slices, offset));
     match write() {
         Err(error) if Errno::from_io_error(&error) == Some(Errno::INVAL) => {
             rustix::fs::fcntl_setfl(file, rustix::fs::fcntl_getfl(file)?.difference(DIRECT))?;
@@ -179,7 +189,7 @@ mod tests {
         let path = dir.path().join("file");
         let disk = crate::io::blocking::BlockingDisk::new(1);
         let direct = OsDirect::open(&path, OpenMode::Create, &disk).unwrap();
-        assert_eq!(write_or_buffer(&direct.file, b"paid", 3).unwrap(), 4);
+        assert_eq!(write_or_buffer(&direct.file, &[IoSlice::new(b"paid")], 3).unwrap(), 4);
         assert_eq!(crate::io::read_small_file(&disk, &path, 100).unwrap(), b"\0\0\0paid");
     }
 }

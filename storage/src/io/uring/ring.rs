@@ -51,7 +51,8 @@ pub(super) enum Operation {
 pub(super) struct Ring {
     ring: IoUring,
     wake: Arc<OwnedFd>,
-    in_flight: HashMap<u64, Pending>,
+    /// A write also has the list of its slices here.
+    in_flight: HashMap<u64, (Pending, Vec<libc::iovec>)>,
     next_id: u64,
     listening: bool,
     /// The poll of the eventfd reports every signal, so nothing has to reset the eventfd or to poll it again.
@@ -70,7 +71,7 @@ impl Ring {
         let _ = ring.submitter().register_iowq_max_workers(&mut [MAX_KERNEL_WORKERS, 0]);
         let mut probe = Probe::new();
         ring.submitter().register_probe(&mut probe)?;
-        let needed = [opcode::Read::CODE, opcode::Write::CODE, opcode::Fsync::CODE, opcode::PollAdd::CODE];
+        let needed = [opcode::Read::CODE, opcode::Writev::CODE, opcode::Fsync::CODE, opcode::PollAdd::CODE];
         if !needed.into_iter().all(|code| probe.is_supported(code)) {
             return Err(Errno::NOSYS.into());
         }
@@ -118,6 +119,7 @@ impl Ring {
     pub(super) fn submit(&mut self, mut pending: Pending) {
         let id = self.next_id;
         self.next_id = (self.next_id + 1) % WAKE;
+        let mut slices = Vec::new();
         let entry = match &mut pending.operation {
             Operation::Read { file, read } => {
                 let remaining = &mut read.buffer[read.filled..];
@@ -134,9 +136,10 @@ impl Ring {
                     .build()
             }
             Operation::Write { file, write } => {
-                let remaining = &write.buffer[write.done..];
-                let len = remaining.len().min(MAX_IO_BYTES) as u32;
-                opcode::Write::new(types::Fd(file.as_raw_fd()), remaining.as_ptr(), len)
+                let iovec =
+                    |slice: &[u8]| libc::iovec { iov_base: slice.as_ptr().cast_mut().cast(), iov_len: slice.len() };
+                slices.extend(write.blocks.slices_from(write.done).map(iovec));
+                opcode::Writev::new(types::Fd(file.as_raw_fd()), slices.as_ptr(), slices.len() as u32)
                     .offset(write.offset + write.done as u64)
                     .rw_flags(if write.mode == DirectMode::Durable { DSYNC } else { 0 })
                     .build()
@@ -149,13 +152,13 @@ impl Ring {
                 opcode::Fsync::new(types::Fd(file.as_raw_fd())).flags(flags).build()
             }
         };
-        self.in_flight.insert(id, pending);
+        self.in_flight.insert(id, (pending, slices));
         self.push(&entry.user_data(id));
     }
 
     #[expect(unsafe_code, reason = "submission entries carry raw descriptors and buffer addresses")]
     fn push(&mut self, entry: &squeue::Entry) {
-        // SAFETY: the entry's descriptor and, for a read or write, its buffer are owned by `self.wake` or by the
+        // SAFETY: the entry's descriptor and, for a read or write, its memory are owned by `self.wake` or by the
         // `self.in_flight` entry with the same user data. Both outlive the operation: an `in_flight` entry is released
         // only after its completion has been read (`wait`), and is leaked if the ring is dropped earlier. The buffer is
         // not read, written or resized meanwhile.
@@ -192,7 +195,7 @@ impl Ring {
             if completion.user_data() == WAKE {
                 woken = true;
                 self.listening = cqueue::more(completion.flags());
-            } else if let Some(pending) = self.in_flight.remove(&completion.user_data()) {
+            } else if let Some((pending, _)) = self.in_flight.remove(&completion.user_data()) {
                 let result = completion.result();
                 let result = usize::try_from(result).map_err(|_| io::Error::from_raw_os_error(-result));
                 completed.push((pending, result));
@@ -210,8 +213,8 @@ impl Drop for Ring {
     /// Leaks the buffers and descriptors of in-flight operations, because the kernel may still use them. Their callers
     /// get an error.
     fn drop(&mut self) {
-        for (_, Pending { operation, reply, slot }) in self.in_flight.drain() {
-            std::mem::forget(operation);
+        for (_, (Pending { operation, reply, slot }, slices)) in self.in_flight.drain() {
+            std::mem::forget((operation, slices));
             drop((reply, slot));
         }
     }

@@ -166,7 +166,12 @@ impl Log {
         let aborted = state.producers.aborted(&changes);
         let index_position = self.index_aborted(state, &aborted)?;
         let uses_page_cache = !state.waits_for_syncs();
-        let encoded: Vec<Held> = run.iter().map(|batch| self.resources.tails.hold(batch, uses_page_cache)).collect();
+        let mut position = state.writer.size();
+        let mut encoded = Vec::with_capacity(run.len());
+        for batch in run.iter() {
+            encoded.push(self.resources.tails.hold(batch, position, uses_page_cache));
+            position += batch.size() as u64;
+        }
         let written = match self.write(state, run, &encoded, options.now_ms) {
             Ok(written) => written,
             Err(error) => return Err(self.undo_index_aborted(state, index_position, error)),
