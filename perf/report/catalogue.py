@@ -152,7 +152,7 @@ QUEUE = ("records/s", "CPU µs/record", "RSS MiB")
 REBALANCE = ("s", "CPU s")
 DISK_WORK = ("disk bytes per byte", "disk writes/s", "disk flushes/s")
 WRITES = (*THROUGHPUT, *DISK_WORK)
-READS = (*THROUGHPUT, "disk bytes read per byte", "disk reads/s")
+READS = (*THROUGHPUT, "CPU s/GB with the client", "disk bytes read per byte", "disk reads/s")
 END_TO_END = ("p50 ms", "p99 ms", "p99.9 ms", IDLE, "cores", *DISK_WORK, "RSS MiB")
 
 EMPTY = [Row("idle", "A new node without topics", Loads.idle, ("RSS MiB",), concurrent=True)]

@@ -89,6 +89,7 @@ class Loads:
             "cores": cost["cpu_s"] / cost["seconds"],
             "RSS MiB": cost["rss_bytes"] / 2**20,
             "peak RSS MiB": cost["peak_rss_bytes"] / 2**20,
+            "client CPU s/GB": report["client"]["cpu_s_per_gb"],
             "client cores": report["client"]["cpu_s"] / report["client"]["seconds"],
             IDLE: idle.percent(options["warm_up"] + report["elapsed_s"]),
             **{measure: latency[field] / 1e3 for measure, field in QUANTILES.items() if latency},

@@ -8,6 +8,7 @@ from results import Cell, Results, RowResult, is_starved, values
 
 BEGIN = "<!-- perf/report/run writes from here -->"
 END = "<!-- to here -->"
+NO_FIGURE = "–"
 
 
 def number(value: float) -> str:
@@ -21,7 +22,7 @@ def cell_text(cell: Cell | None, measure: str) -> str:
         return "**starved**"
     runs = values(cell, measure) if cell else []
     if not runs:
-        return "–"
+        return NO_FIGURE
     return number(median(runs)) + (f" ({number(min(runs))}–{number(max(runs))})" if len(runs) > 1 else "")
 
 
@@ -53,7 +54,7 @@ def attribute(rows: list[Row], results: Results) -> tuple[dict[Row, str], list[s
 
 
 def table(rows: list[Row], results: Results) -> list[str]:
-    """Returns paragraphs: the table, its setup and its failures."""
+    """Returns paragraphs: the table, its setup, the measures that it lacks and its failures."""
     cells = [(row, name, cell) for row in rows for name, cell in results[row.title]["cells"].items()]
     names = list(dict.fromkeys(name for _, name, _ in cells))
     jit: dict[Row, float] = {}
@@ -66,7 +67,10 @@ def table(rows: list[Row], results: Results) -> list[str]:
     for row in rows:
         title, share = titles[row], f"{jit[row]:.0f} %" if row in jit else ""
         for measure in row.measures:
-            texts = (cell_text(results[row.title]["cells"].get(name), measure) for name in names)
+            texts = [cell_text(results[row.title]["cells"].get(name), measure) for name in names]
+            if all(text == NO_FIGURE for text in texts):
+                notes.append(f'The run of "{row.title}" did not measure *{measure}*.')
+                continue
             lines.append([title, measure, *texts, share][: len(header)])
             title = share = ""
     for row, name, cell in cells:

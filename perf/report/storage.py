@@ -123,7 +123,9 @@ def cold_read(loads: Loads, broker: Broker, partitions: int) -> Sample:
         fill(loads, broker, topic, records)
         drop_caches(loads, broker, topic)
         # A session rotates the partitions. Without one, the consumer would reread those that fit in one response.
-        return metered(loads, broker, "consume --sessions", topic=topic, records=records, record_size="1k")
+        sample = metered(loads, broker, "consume --sessions", topic=topic, records=records, record_size="1k")
+        # On loopback, sendfile moves part of a broker's work to the client.
+        return sample | {"CPU s/GB with the client": sample["CPU s/GB"] + sample["client CPU s/GB"]}
 
 
 def drop_caches(loads: Loads, broker: Broker, topic: str) -> None:
