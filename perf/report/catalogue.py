@@ -120,7 +120,11 @@ def in_containers(binaries: dict[str, Path]) -> list[Broker]:
 
 
 def cloud_clusters(binaries: dict[str, Path]) -> list[Broker]:
-    servers = [*brokers(binaries, 3), MajorityGoatq("goatQ, fsync-majority", 3, binaries["goatQ"])]
+    servers = [
+        *brokers(binaries, 3),
+        MajorityGoatq("goatQ, fsync-majority", 3, binaries["goatQ"]),
+        PageCacheGoatq("goatQ, no fsync", 3, binaries["goatQ"]),
+    ]
     for server in servers:
         server.has_volume = True
         server.round_trip_s = 0.002
