@@ -146,6 +146,7 @@ def queue_servers(binaries: dict[str, Path]) -> list[Server]:
         Nats("NATS, fsync", "always"),
         Nats("NATS, no fsync", "2m"),
         Kafka("Kafka, no fsync", 1),
+        PageCacheGoatq("goatQ, no fsync, share group", 1, binaries["goatQ"]),
         goatq,
     ]
 
