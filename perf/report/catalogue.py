@@ -281,7 +281,7 @@ SINGLE_RECORDS = Row(
     SMALL_MEASURES,
     60,
     jvm_warm_up_load=Loads.small_requests,
-    disk_load=Loads.disk_latency,
+    disk_load=partial(Loads.disk_latency, rate=200),
 )
 OFFERED_RATES = [
     Row("latency", f"{rate:,} records/s, 5 ms linger", partial(Loads.latency, rate=rate, linger_ms=5), SMALL_MEASURES)

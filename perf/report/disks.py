@@ -1,6 +1,8 @@
-"""The counters of block devices, loop devices, and the page cache."""
+"""The counters and the latency of block devices, loop devices, and the page cache."""
 
+import mmap
 import os
+import time
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -10,6 +12,7 @@ from pathlib import Path
 from launcher.process import output
 
 SECTOR_BYTES = 512
+BLOCK_BYTES = 4096
 # The columns of /sys/block/*/stat.
 COLUMNS = {"reads": 0, "sectors read": 2, "writes": 4, "sectors written": 6, "flushes": 15}
 
@@ -28,6 +31,29 @@ def counters(directories: Iterable[Path]) -> Counter[str]:
         values = (device / "stat").read_text().split()
         total.update({name: int(values[column]) for name, column in COLUMNS.items()})
     return total
+
+
+def time_synced_writes(directory: Path, count: int, rate: int) -> list[float]:
+    """Overwrites `rate` blocks of a file per second, direct and synced. Returns the seconds that each write took."""
+    path = directory / "synced"
+    with ExitStack() as resources:
+        file = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_DIRECT | os.O_DSYNC, 0o600)
+        resources.callback(path.unlink)
+        resources.callback(os.close, file)
+        # Direct writes need aligned memory.
+        block = resources.enter_context(mmap.mmap(-1, BLOCK_BYTES))
+        block.write(os.urandom(BLOCK_BYTES))
+        # A write that allocates its block would also wait for the file system's journal.
+        for index in range(count):
+            os.pwrite(file, block, index * BLOCK_BYTES)
+        latencies = []
+        first_due = time.monotonic()
+        for index in range(count):
+            time.sleep(max(0, first_due + index / rate - time.monotonic()))
+            started = time.monotonic()
+            os.pwrite(file, block, index * BLOCK_BYTES)
+            latencies.append(time.monotonic() - started)
+        return latencies
 
 
 @contextmanager

@@ -9,6 +9,7 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
+from statistics import quantiles
 from typing import Any
 
 from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic, ResourceType
@@ -117,20 +118,20 @@ class Loads:
                 self.perf("topic delete", **target)
                 await_deletion(broker)
 
-    def probe(self, server: Server, name: str, mib: int) -> Any:
-        options: dict[str, Any] = {"bytes": f"{self.scaled(mib)}m", "seconds": self.duration(2), "json": "-"}
+    def disk_rate(self, server: Server) -> Sample:
+        name = "sustained synced writes of 1 MiB, overwritten file, direct, 2 under way"
+        options: dict[str, Any] = {"bytes": f"{self.scaled(1000)}m", "json": "-"}
         (line,) = self.perf("limit", dir=server.directory, only=f"^{name}$", **options)["lines"]
         if line.get("impossible"):
             raise RuntimeError(line["impossible"])
-        return line
+        return {"MB/s": line["mb_per_s"]}
 
-    def disk_rate(self, server: Server) -> Sample:
-        name = "sustained synced writes of 1 MiB, overwritten file, direct, 2 under way"
-        return {"MB/s": self.probe(server, name, 1000)["mb_per_s"]}
-
-    def disk_latency(self, server: Server) -> Sample:
-        latency = self.probe(server, "append and sync 4 KiB, overwritten file, direct", 100)["latency"]
-        return {measure: latency[field] / 1e3 for measure, field in QUANTILES.items()}
+    def disk_latency(self, server: Server, rate: int) -> Sample:
+        """Pauses between writes as `latency` does, because a disk can take longer after a pause."""
+        count = round(rate * max(0.3, 3 * self.scale))
+        latencies_ms = [1e3 * seconds for seconds in disks.time_synced_writes(server.directory, count, rate)]
+        permille = quantiles(latencies_ms, n=1000, method="inclusive")
+        return {"p50 ms": permille[499], "p99 ms": permille[989], "p99.9 ms": permille[998]}
 
     def idle(self, server: Server) -> Sample:
         time.sleep(self.duration(2))
