@@ -66,6 +66,8 @@ class Table:
     rows: list[Row]
     # The servers need a network namespace of their own.
     isolated: bool = False
+    # The manual shows the table in benchmarking.md, not in performance.md.
+    internal: bool = False
 
 
 def goatqs(binaries: dict[str, Path], nodes: int = 1) -> list[Broker]:
@@ -129,6 +131,10 @@ def cloud_clusters(binaries: dict[str, Path]) -> list[Broker]:
         server.has_volume = True
         server.round_trip_s = 0.002
     return servers
+
+
+def metered_goatq(binaries: dict[str, Path]) -> list[Broker]:
+    return [MeteredGoatq("goatQ", 1, binaries["goatQ"])]
 
 
 def mutual_tls_brokers(binaries: dict[str, Path]) -> list[Broker]:
@@ -437,7 +443,7 @@ TABLES = [
     Table("recovery", "Recovery", goatqs, RECOVERY),
     Table("container", "A container with 512 MiB", in_containers, CONTAINER),
     Table("drivers", "With and without io_uring", drivers, DRIVERS),
-    Table("ceilings", "Threads and locks", lambda binaries: [MeteredGoatq("goatQ", 1, binaries["goatQ"])], CEILINGS),
+    Table("ceilings", "Threads and locks", metered_goatq, CEILINGS, internal=True),
     Table("queues", "Work queues", queue_servers, QUEUES),
     Table("plain-share", "Share groups without queue configs", goatqs, PLAIN_SHARE_GROUPS),
     Table("scheduling", "Delayed delivery", lambda binaries: goatqs({"goatQ": binaries["goatQ"]}), DELAYED),
@@ -454,7 +460,7 @@ TABLES = [
     Table("sqs", "The SQS API", sqs_api.servers, SQS_MESSAGES),
     Table("sqs", "SQS long polls", lambda binaries: goatqs({"goatQ": binaries["goatQ"]}), LONG_POLLS),
 ]
-# Names that select several groups and sections. `manual` has the rows that performance.md shows.
+# Names that select several groups and sections. `manual` has the rows that the manual shows.
 SELECTIONS = {
     "disk": {"burst"},
     "headline": {"steady-rf3"},

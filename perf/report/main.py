@@ -1,4 +1,4 @@
-"""Measures goatQ beside other brokers, and rewrites the tables and plots of performance.md and the README."""
+"""Measures goatQ beside other brokers, and rewrites the tables and plots of the manual and the README."""
 
 import argparse
 import itertools
@@ -24,6 +24,7 @@ from processes import ROOT, install
 from servers import Disk, Goatq, Kafka
 
 MANUAL = ROOT / "docs/reference"
+INTERNALS = ROOT / "docs/internals/benchmarking.md"
 
 
 def absolute(text: str) -> Path:
@@ -147,18 +148,22 @@ def measure(args: argparse.Namespace, path: Path) -> bool:
             succeeded = False
     if not args.isolated:
         measured = {title: result for title, result in saved.items() if result != earlier.get(title)}
-        print(*markdown.tables(measured, {}), sep="\n\n")
+        print(*markdown.tables(TABLES, measured, {}), sep="\n\n")
     return succeeded
 
 
 def write_pages(out: Path, path: Path) -> None:
     saved, page = results.load(path), out / "performance.md"
-    paragraphs = markdown.tables(saved, plots.draw(path.parent, saved))
+    # Any other folder gets all tables on its one page.
+    internal = [table for table in TABLES if table.internal and out == MANUAL]
+    others = [table for table in TABLES if table not in internal]
+    paragraphs = markdown.tables(others, saved, plots.draw(path.parent, saved))
     page.write_text(markdown.replace((MANUAL / page.name).read_text(), paragraphs))
     log(f"wrote {page}")
     if out == MANUAL:
         front_page = ROOT / "README.md"
         front_page.write_text(markdown.replace(front_page.read_text(), readme.table(saved)))
+        INTERNALS.write_text(markdown.replace(INTERNALS.read_text(), markdown.tables(internal, saved, {})))
 
 
 def main() -> int:

@@ -1,9 +1,9 @@
-"""The generated parts of performance.md."""
+"""The generated parts of performance.md and benchmarking.md."""
 
 import textwrap
 from statistics import median
 
-from catalogue import TABLES, Row
+from catalogue import Row, Table
 from results import Cell, Results, RowResult, is_starved, values
 
 BEGIN = "<!-- perf/report/run writes from here -->"
@@ -78,10 +78,10 @@ def table(rows: list[Row], results: Results) -> list[str]:
     return [grid(lines), *map(wrap, notes)]
 
 
-def tables(results: Results, images: dict[str, list[str]]) -> list[str]:
+def tables(chosen: list[Table], results: Results, images: dict[str, list[str]]) -> list[str]:
     """Returns paragraphs. `images` holds Markdown by table title."""
     paragraphs = []
-    for each in TABLES:
+    for each in chosen:
         if rows := [row for row in each.rows if row.title in results]:
             paragraphs += [f"### {each.title}", *table(rows, results), *images.get(each.title, [])]
     return paragraphs
