@@ -4,6 +4,9 @@
 //! Faulting in a new chunk can take milliseconds, so a background task does that, and an append that finds no chunk
 //! does without. For the same reason, a chunk goes back to the system only when it is old or exceeds the limit.
 //!
+//! Batches that are smaller than a block have chunks of their own. Their logs take seconds to stage enough for a write,
+//! and one staged batch in each chunk would keep all that a bulk load appends meanwhile.
+//!
 //! A large batch has the same alignment in its chunk as in its segment. A direct write then needs no copy of its whole
 //! blocks.
 
@@ -38,8 +41,8 @@ struct Chunk {
 
 #[derive(Default)]
 struct Chunks {
-    /// The rest of the chunk that is being filled.
-    current: Option<Pages>,
+    /// The rests of the chunks that are being filled, by [`size_class`].
+    current: [Option<Pages>; 2],
     /// The rests of the chunks that hold batches.
     filled: Vec<Chunk>,
     free: Vec<Chunk>,
@@ -51,15 +54,15 @@ struct Chunks {
 
 impl Chunks {
     fn count(&self) -> usize {
-        usize::from(self.current.is_some()) + self.filled.len() + self.free.len()
+        self.current.iter().flatten().count() + self.filled.len() + self.free.len()
     }
 
     fn reclaim(&mut self) {
         self.free.extend(self.filled.extract_if(.., |chunk| chunk.pages.rejoin()));
     }
 
-    fn replace_current(&mut self, next: Option<Pages>) {
-        let previous = std::mem::replace(&mut self.current, next);
+    fn replace_current(&mut self, class: usize, next: Option<Pages>) {
+        let previous = std::mem::replace(&mut self.current[class], next);
         self.filled.extend(previous.map(|pages| Chunk { pages, used_at: self.ticks }));
     }
 
@@ -69,7 +72,7 @@ impl Chunks {
 
     /// Skips to the alignment of this file position, if a batch of `len` bytes is worth the gap. Returns the gap.
     fn align(&mut self, position: u64, len: usize) -> usize {
-        let Some(current) = &mut self.current else { return 0 };
+        let Some(current) = &mut self.current[size_class(len)] else { return 0 };
         let gap = (position as usize).wrapping_sub(current.as_ptr().addr()) % ALIGNMENT;
         if gap == 0 || gap > current.len().min(len / GAP_DIVISOR) {
             return 0;
@@ -79,18 +82,24 @@ impl Chunks {
 
     /// Takes `len` bytes from one chunk, or from two. The first part holds at least a batch header.
     fn take(&mut self, len: usize) -> Option<(Pages, Option<Pages>)> {
-        if let Some(current) = self.current.as_mut().filter(|current| current.len() >= len) {
+        let class = size_class(len);
+        if let Some(current) = self.current[class].as_mut().filter(|current| current.len() >= len) {
             return Some((current.split_to(len), None));
         }
         let mut next = self.free.pop()?.pages;
-        let rest = self.current.as_mut().filter(|rest| rest.len() >= ALIGNMENT).map(|rest| rest.split_to(rest.len()));
+        let rest =
+            self.current[class].as_mut().filter(|rest| rest.len() >= ALIGNMENT).map(|rest| rest.split_to(rest.len()));
         let start = next.split_to(len - rest.as_ref().map_or(0, |rest| rest.len()));
-        self.replace_current(Some(next));
+        self.replace_current(class, Some(next));
         Some(match rest {
             Some(rest) => (rest, Some(start)),
             None => (start, None),
         })
     }
+}
+
+fn size_class(len: usize) -> usize {
+    usize::from(len >= ALIGNMENT)
 }
 
 /// A batch in the arena.
@@ -156,7 +165,7 @@ impl Arena {
             }
         }
         // A trickle would otherwise fill one chunk per tick, and keep them all.
-        let is_trickle = chunks.current.is_none() && !chunks.is_loaded;
+        let is_trickle = chunks.current.iter().all(Option::is_none) && !chunks.is_loaded;
         if is_trickle { None } else { Some((chunks.align(position, len), chunks.take(len)?)) }
     }
 
@@ -185,7 +194,7 @@ impl Arena {
         chunks.bytes_since_supply = 0;
         let is_loaded = std::mem::take(&mut chunks.is_loaded);
         if !is_loaded {
-            chunks.replace_current(None);
+            (0..chunks.current.len()).for_each(|class| chunks.replace_current(class, None));
         }
         chunks.ticks += 1;
         chunks.reclaim();
@@ -248,7 +257,7 @@ mod tests {
             arena.copy([b"", &vec![7; len]], position).unwrap()
         };
         arena.chunks.lock().is_loaded = true;
-        copy(100, 0);
+        copy(ALIGNMENT, 0);
         let mut split_batches = 0;
         for position in (0..100).map(|number| number * 7919) {
             let ArenaCopy { parts: [first, second], gap } = copy(70_000, position);
@@ -257,9 +266,23 @@ mod tests {
                 assert!((position as usize + first.len()).is_multiple_of(ALIGNMENT));
                 split_batches += 1;
             }
-            assert!(copy(800, position).gap <= 100);
+            assert!(copy(8000, position).gap <= 1000);
         }
         assert!(split_batches > 0);
+    }
+
+    #[test]
+    fn small_batches_do_not_keep_the_chunks_of_a_bulk_load() {
+        let arena = Arena::default();
+        arena.set_limit(1 << 30);
+        let large = vec![7; 1 << 20];
+        let mut staged = Vec::new();
+        for _ in 0..200 {
+            arena.copy([b"", &large], 0);
+            arena.supply();
+            staged.push(arena.copy([b"", b"commit"], 0).unwrap());
+        }
+        assert!(arena.bytes() <= 16 << 20, "{}", arena.bytes());
     }
 
     #[test]
