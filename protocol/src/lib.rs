@@ -14,6 +14,8 @@ pub mod message;
 pub mod properties;
 pub mod record;
 pub mod text;
+#[doc(hidden)]
+pub mod typed;
 mod uuid;
 pub mod wire;
 

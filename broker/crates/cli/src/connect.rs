@@ -65,6 +65,8 @@ pub struct ClientArgs {
     #[arg(long, short = 'X', value_name = "KEY=VALUE", global = true, help_heading = HEADING)]
     command_property: Vec<String>,
     /// Keep trying for this long, such as 90s or 5m, while the cluster is not ready.
+    ///
+    /// In every option, a DURATION without a unit is seconds.
     #[arg(long, value_name = "DURATION", value_parser = parse::duration, global = true, help_heading = HEADING)]
     pub wait: Option<Duration>,
     /// Print JSON.

@@ -2,105 +2,31 @@
 
 use std::time::Duration;
 
-use goatq_config::iso_duration;
 use goatq_config::queue::filter::Filter;
+use goatq_protocol::typed::{self, iso_duration};
 use goatq_runtime::clock::{Clock, SystemClock};
+use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::Offset;
-use jiff::{Span, SpanRelativeTo, Timestamp};
 
 use goatq_admin::offsets::Position;
 use goatq_admin::reset::TopicSelection;
 
-const DEFAULT_PORT: u16 = 9092;
+pub use goatq_protocol::typed::key_value;
+pub(crate) use goatq_protocol::typed::{address, addresses, config};
+
 /// A Unix time below this is in seconds. In milliseconds it would be before March 1973.
 const MIN_UNIX_MS: i64 = 100_000_000_000;
 const YEAR_MS: i64 = 365 * 86_400_000;
-const TIME_UNITS: [(&str, Duration); 5] = [
-    ("us", Duration::from_micros(1)),
-    ("ms", Duration::from_millis(1)),
-    ("seconds", Duration::from_secs(1)),
-    ("minutes", Duration::from_secs(60)),
-    ("hours", Duration::from_secs(3600)),
-];
 
-/// Parses `500ms`, `1h30m`, `7d`, `PT5M` or a number of seconds.
+/// Parses a duration with its unit, or a number of seconds.
 pub(crate) fn duration(text: &str) -> Result<Duration, String> {
-    if let Ok(seconds) = text.parse::<u32>() {
-        return Ok(Duration::from_secs(seconds.into()));
-    }
-    if let Some(duration) = iso_duration::parse(text) {
-        return Ok(duration);
-    }
-    let signed = text.parse::<Span>().and_then(|span| span.to_duration(SpanRelativeTo::days_are_24_hours()));
-    signed.and_then(Duration::try_from).map_err(|_| "expected a duration such as 30s, 5m or 2d".to_owned())
-}
-
-/// Parses `200`, `5MB` or `1.5GiB`, in any case. A multiple is rounded to a whole number.
-pub(crate) fn amount(text: &str) -> Option<f64> {
-    let text = text.trim_end_matches(['B', 'b']).to_lowercase();
-    let (digits, base) = text.strip_suffix('i').map_or((text.as_str(), 1000_u64), |digits| (digits, 1024));
-    let multiple = "kmgt".chars().zip(1..).find_map(|(prefix, power)| Some((digits.strip_suffix(prefix)?, power)));
-    let number = match multiple {
-        Some((digits, power)) => (digits.trim().parse::<f64>().ok()? * base.pow(power) as f64).round(),
-        None => text.trim().parse().ok()?,
-    };
-    (number.is_finite() && number >= 0.0).then_some(number)
-}
-
-pub fn key_value(text: &str) -> Result<(String, String), String> {
-    let pair = text.split_once('=').filter(|(key, _)| !key.trim().is_empty());
-    pair.map(|(key, value)| (key.trim().to_owned(), value.to_owned())).ok_or_else(|| "expected KEY=VALUE".to_owned())
-}
-
-/// Parses a config. A list may be in brackets, as Kafka's tools require. A duration or size may have a unit.
-pub(crate) fn config(text: &str) -> Result<(String, String), String> {
-    let (key, value) = key_value(text)?;
-    if let Some(number) = in_unit_of(&key, value.trim())? {
-        return Ok((key, number));
-    }
-    let list = value.strip_prefix('[').and_then(|value| value.strip_suffix(']')).filter(|_| !key.contains("password"));
-    Ok((key, list.unwrap_or(&value).to_owned()))
-}
-
-/// Converts a duration or size to the unit in the key's name. The broker judges all other values.
-fn in_unit_of(key: &str, value: &str) -> Result<Option<String>, String> {
-    if value.parse::<f64>().is_ok() {
-        return Ok(None);
-    }
-    let has_word = |word: &str| key.split('.').any(|part| part == word);
-    let is_rate = key.ends_with(".bytes.per.second") || key.ends_with(".throttled.rate");
-    if is_rate || has_word("bytes") || key.ends_with(".buffer.size") {
-        let size = if is_rate { value.trim_end_matches("/s") } else { value };
-        return Ok(amount(size).map(|bytes| bytes.to_string()));
-    }
-    let Some((name, unit)) = TIME_UNITS.into_iter().find(|(name, _)| has_word(name)) else { return Ok(None) };
-    let Ok(time) = duration(value) else { return Ok(None) };
-    if !time.as_nanos().is_multiple_of(unit.as_nanos()) {
-        return Err(format!("{key} takes a whole number of {name}"));
-    }
-    Ok(Some((time.as_nanos() / unit.as_nanos()).to_string()))
+    text.parse::<u32>().map_or_else(|_| typed::duration(text), |seconds| Ok(Duration::from_secs(seconds.into())))
 }
 
 /// Checks the syntax of `queue.filter`.
 pub(crate) fn header_filter(text: &str) -> Result<String, String> {
     text.parse::<Filter>().map(|_| text.to_owned())
-}
-
-/// Parses `[NAME://]HOST[:PORT]`, with an IPv6 address in brackets.
-pub(crate) fn address(text: &str) -> Result<(String, u16), String> {
-    let address = text.split_once("://").map_or(text, |(_, address)| address);
-    let (host, port) = match address.rsplit_once(':').filter(|_| !address.ends_with(']')) {
-        Some((host, port)) => (host, port.parse().map_err(|_| format!("{text} is not host:port"))?),
-        None => (address, DEFAULT_PORT),
-    };
-    Ok((if host.is_empty() { "localhost" } else { host.trim_matches(['[', ']']) }.to_owned(), port))
-}
-
-pub(crate) fn addresses(text: &str) -> Result<Vec<(String, u16)>, String> {
-    let mut servers = text.split(',').map(str::trim).filter(|server| !server.is_empty()).peekable();
-    servers.peek().ok_or("no bootstrap server specified")?;
-    servers.map(address).collect()
 }
 
 /// Parses `TOPIC` or `TOPIC:0,1,2`.
@@ -178,9 +104,13 @@ fn time_ms(text: &str, now_ms: i64) -> Option<i64> {
         return Some(time.as_millisecond());
     }
     // `12:00:00` and `+1h` are valid durations, but nobody means an age by them.
-    let age = iso_duration::parse(text).or_else(|| {
-        duration(text.trim_start_matches('-').trim_end_matches(" ago")).ok().filter(|_| !text.contains([':', '+']))
-    })?;
+    let age = if iso_duration::parse(text).is_some() {
+        duration(text).ok()?
+    } else if text.contains([':', '+']) {
+        return None;
+    } else {
+        duration(text.trim_start_matches('-').trim_end_matches(" ago")).ok()?
+    };
     now_ms.checked_sub(age.as_millis().try_into().ok()?)
 }
 
@@ -193,46 +123,20 @@ mod tests {
         let new_year = 1_704_067_200_000;
         let parse = |text| position_at(text, new_year + 86_400_000);
         let dates = ["2024-01-01", "2024-01-01 00:00", "2024-01-01T00:00:00.000", "@2024-01-01T02:00:00+02:00"];
-        for text in
-            dates.into_iter().chain(["@1704067200", "@1704067200000", "1d", "@-24h", "1 day ago", "PT24H", "p2dt-24h"])
-        {
+        for text in dates.into_iter().chain([
+            "@1704067200",
+            "@1704067200000",
+            "1d",
+            "1D",
+            "@-24h",
+            "1 day ago",
+            "PT24H",
+            "p2dt-24h",
+        ]) {
             assert_eq!(parse(text), Some(Position::Timestamp(new_year)), "{text}");
         }
         let expected = [Position::Start, Position::Offset(7), Position::Shift(-7), Position::Shift(7)];
         assert_eq!(["Earliest", "7", "-7", "+7"].map(parse), expected.map(Some));
-        assert_eq!(["", "soon", "@-1", "12:00:00", "+1h", "2024-13-01"].map(parse), [None; 6]);
-    }
-
-    #[test]
-    fn configs_take_units() {
-        for (typed, sent) in [
-            ("retention.ms=7d", "604800000"),
-            ("retention.ms=PT1M", "60000"),
-            ("log.retention.hours=2d", "48"),
-            ("retention.bytes=1.5GiB", "1610612736"),
-            ("retention.bytes=10gb", "10000000000"),
-            ("retention.bytes=10Gb", "10000000000"),
-            ("retention.bytes=10g", "10000000000"),
-            ("retention.bytes=1.5gib", "1610612736"),
-            ("retention.bytes=512b", "512"),
-            ("retention.bytes=2 TB", "2000000000000"),
-            ("leader.replication.throttled.rate=5MB/s", "5000000"),
-        ] {
-            assert_eq!(config(typed).unwrap().1, sent, "{typed}");
-        }
-        let unchanged = "retention.ms=30 retention.ms=-1 retention.ms=-1d retention.ms=1GB retention.ms=1M \
-            retention.bytes=7d retention.bytes=-1k retention.bytes=9223372036854775807 queue.fairness.header=5m";
-        for typed in unchanged.split_whitespace() {
-            assert_eq!(config(typed), key_value(typed));
-        }
-        assert!(config("log.retention.hours=90m").unwrap_err().contains("whole number of hours"));
-    }
-
-    #[test]
-    fn bootstrap_addresses() {
-        let expected = [("a", 1), ("b", 9092), ("::1", 2), ("::1", 9092), ("localhost", 3)];
-        let expected = expected.map(|(host, port)| (host.to_owned(), port));
-        assert_eq!(addresses("SSL://a:1, b,[::1]:2,[::1],:3,").unwrap(), expected);
-        assert!(addresses("a:port").is_err() && addresses(" ").is_err());
+        assert_eq!(["", "soon", "@-1", "12:00:00", "+1h", "2024-13-01", "1,440m", "PT86,400S"].map(parse), [None; 8]);
     }
 }

@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
+use goatq_protocol::typed;
 
 use super::connect::ClientArgs;
 use super::exit::usage;
@@ -74,9 +75,11 @@ fn key(text: &str) -> Result<String, String> {
 
 fn quota(text: &str) -> Result<(String, f64), String> {
     let (name, value) = parse::key_value(text)?;
-    let number =
-        parse::amount(value.trim().trim_end_matches("/s").trim_end_matches('%')).filter(|number| *number > 0.0);
-    Ok((key(&name)?, number.ok_or("expected a positive number, such as 200, 5MB or 1.5GiB")?))
+    let number = typed::amount(value.trim().trim_end_matches("/s").trim_end_matches('%'), 1000)?;
+    if number <= 0.0 {
+        return Err("expected a positive number, such as 200, 5MB or 1.5GiB".to_owned());
+    }
+    Ok((key(&name)?, number))
 }
 
 impl EntityArgs {

@@ -7,6 +7,8 @@ use std::collections::BTreeMap;
 use std::str::FromStr;
 use std::time::Duration;
 
+use goatq_protocol::typed::iso_duration;
+
 use super::layers::Layers;
 use super::queue::registry;
 use super::{check, table};
@@ -40,7 +42,7 @@ impl FromStr for ShareStart {
         match text {
             "latest" => Ok(Self::Latest),
             "earliest" => Ok(Self::Earliest),
-            _ => text.strip_prefix("by_duration:").and_then(super::iso_duration::parse).map(Self::Since).ok_or(()),
+            _ => text.strip_prefix("by_duration:").and_then(iso_duration::parse).map(Self::Since).ok_or(()),
         }
     }
 }

@@ -19,7 +19,6 @@ pub mod group;
 pub mod http;
 mod inter_node;
 pub mod internal_topic;
-pub mod iso_duration;
 pub mod key;
 pub mod layers;
 pub mod listener;

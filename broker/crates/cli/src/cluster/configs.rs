@@ -24,7 +24,9 @@ pub enum ConfigCommand {
     },
     /// Set configs without a restart.
     Set {
-        /// The new values.
+        /// The new values, such as log.retention.ms=7d.
+        ///
+        /// A number without a unit has the unit in its key. 1kB is 1,000 bytes, and 1KiB is 1,024.
         #[arg(required = true, value_name = "KEY=VALUE", value_parser = parse::config)]
         configs: Vec<(String, String)>,
         #[command(flatten)]

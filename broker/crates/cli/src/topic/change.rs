@@ -31,7 +31,9 @@ pub struct Create {
     /// Replicas per partition [default: the broker's default.replication.factor]
     #[arg(long, short, alias = "replicas", value_name = "N", allow_negative_numbers = true)]
     replication_factor: Option<i16>,
-    /// A topic config, such as retention.ms=86400000. Repeatable.
+    /// A topic config, such as retention.ms=7d or retention.bytes=1.5GiB. Repeatable.
+    ///
+    /// A number without a unit has the unit in its key. 1kB is 1,000 bytes, and 1KiB is 1,024.
     #[arg(long, short, alias = "topic-config", value_name = "KEY=VALUE", value_parser = parse::config)]
     config: Vec<(String, String)>,
     /// Leave an existing topic as it is.
@@ -55,7 +57,9 @@ pub struct Alter {
     #[arg(long, short, alias = "replicas", group = "change", value_name = "N")]
     #[arg(value_parser = value_parser!(u16).range(1..))]
     replication_factor: Option<u16>,
-    /// Set a topic config. Repeatable.
+    /// Set a topic config, such as retention.ms=7d or retention.bytes=1.5GiB. Repeatable.
+    ///
+    /// A number without a unit has the unit in its key. 1kB is 1,000 bytes, and 1KiB is 1,024.
     #[arg(long, short, alias = "set", group = "change", value_name = "KEY=VALUE", value_parser = parse::config)]
     config: Vec<(String, String)>,
     /// Return a topic config to its default. Repeatable.

@@ -64,7 +64,7 @@ fn mistakes_name_their_remedy() {
         ("queue create readers", "only a share group"),
         ("queue create other --filter a==1", "is not a condition"),
         ("queue create other --dead-letter-topic failed", "must start with \"dlq.\""),
-        ("queue create other --ordering key -c retention.ms=soon", "retention.ms"),
+        ("queue create other --ordering key -c retention.ms=-5", "retention.ms"),
         ("queue create dlq.loop --dead-letter-topic dlq.loop", "would return to the queue"),
         ("queue create other --max-deliveries 0", "from 1 to 32766, or none"),
         ("queue create other --lock-duration 13h", "is 46800000, but must be a number from 1000 to 43200000"),

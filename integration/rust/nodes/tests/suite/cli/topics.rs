@@ -26,7 +26,9 @@ fn topics_are_created_changed_and_deleted() {
     cli.fails("topic alter b -p 1", 1, "INVALID_PARTITIONS");
     cli.fails("topic alter b --delete-config retension.ms", 1, "no config retension.ms");
     cli.fails("topic alter b -r 2", 1, "too few brokers");
-    cli.fails("topic create d -c retention.ms=soon", 1, "retention.ms");
+    cli.fails("topic create d -c retention.ms=-5", 1, "retention.ms");
+    cli.fails("topic create d -c retention.ms=1y", 2, "write them as days");
+    cli.fails("topic create d -c retention.ms=86,400s", 2, "write 86400s");
     cli.fails("topic consume a -p 2", 5, "no partition 2");
     cli.fails("topic consume typo", 5, "topic typo: not found");
     cli.fails("topic delete a", 2, "--yes");
