@@ -7,12 +7,20 @@ use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use goatq_protocol::record::Compression;
+use goatq_protocol::typed;
 
 pub(crate) use crate::args::compare::CompareArgs;
 
+/// Ends the help of every command that takes a size, a duration or a rate.
+const UNITS: &str = "\
+Units:
+  Sizes      k, m, g and t are powers of 1,024, also as kB or KiB. In a topic config, 1kB is 1,000 bytes, as for goatq.
+  Durations  500ms, 30s, 5m, 1h30m or 1.5d. A number without a unit has the unit that its option names.
+  Rates      5000, 5k or 5k/s. Here k is 1,000.";
+
 /// Generates load for a Kafka broker and measures it.
 #[derive(Debug, Parser)]
-#[command(name = "goatq-perf", version)]
+#[command(name = "goatq-perf", version, after_help = UNITS)]
 pub(crate) struct Cli {
     #[command(subcommand)]
     pub(crate) command: Command,
@@ -25,12 +33,16 @@ pub(crate) struct Cli {
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// Produces records, as fast as the broker acknowledges them or at a fixed rate
+    #[command(after_help = UNITS)]
     Produce(ProduceArgs),
     /// Consumes topics from the beginning, repeatedly
+    #[command(after_help = UNITS)]
     Consume(ConsumeArgs),
     /// Produces at a fixed rate while consuming, and measures latency from the scheduled send time to receipt
+    #[command(after_help = UNITS)]
     EndToEnd(EndToEndArgs),
     /// Publishes to a temporary work queue, named after --topic, while consumers acknowledge every message
+    #[command(after_help = UNITS)]
     Queue(QueueArgs),
     /// Joins many members to a new group and prints, as JSON, the time until it is stable
     Rebalance(RebalanceArgs),
@@ -39,10 +51,12 @@ pub(crate) enum Command {
     /// Starts a broker, measures the time to its first acknowledgement, then kills it (kill -9)
     Start(StartArgs),
     /// Measures the disk and network limits of this machine, without a broker
+    #[command(after_help = UNITS)]
     Limit(LimitArgs),
     /// Runs your load or named workloads against several clusters, and compares the results
     Compare(Box<CompareArgs>),
     /// Creates or deletes topics
+    #[command(after_help = UNITS)]
     Topic(TopicArgs),
     /// Prints reports as a Markdown table
     Table(TableArgs),
@@ -51,7 +65,7 @@ pub(crate) enum Command {
 /// Options shared by all measurements.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct RunArgs {
-    /// Address of a broker
+    /// Addresses of brokers, separated by commas
     #[arg(long, default_value = "127.0.0.1:9092")]
     pub(crate) bootstrap: String,
     /// Topics, separated by commas
@@ -250,7 +264,7 @@ pub(crate) enum QueueKind {
 /// Options of `rebalance`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct RebalanceArgs {
-    /// Address of a broker
+    /// Addresses of brokers, separated by commas
     #[arg(long, default_value = "127.0.0.1:9092")]
     pub(crate) bootstrap: String,
     /// An existing topic to subscribe to
@@ -287,7 +301,7 @@ pub(crate) struct TopicArgs {
     /// create, recreate or delete
     #[arg(value_parser = ["create", "recreate", "delete"])]
     pub(crate) action: String,
-    /// Address of a broker
+    /// Addresses of brokers, separated by commas
     #[arg(long, default_value = "127.0.0.1:9092")]
     pub(crate) bootstrap: String,
     /// Topics, separated by commas
@@ -300,7 +314,7 @@ pub(crate) struct TopicArgs {
     #[arg(long, default_value_t = -1, allow_negative_numbers = true)]
     pub(crate) replication_factor: i16,
     /// Topic config as name=value; may be repeated
-    #[arg(long, value_parser = parse_config)]
+    #[arg(long, value_parser = typed::config)]
     pub(crate) config: Vec<(String, String)>,
 }
 
@@ -365,19 +379,29 @@ fn parse_acks(acks: &str) -> Result<i16, String> {
     }
 }
 
-fn parse_seconds(seconds: &str) -> Result<Duration, String> {
-    let seconds: f64 = seconds.trim_end_matches('s').parse().map_err(|_| "expected a number of seconds")?;
-    Duration::try_from_secs_f64(seconds).map_err(|error| error.to_string())
+fn parse_seconds(text: &str) -> Result<Duration, String> {
+    parse_duration(text, "s", 1.0)
 }
 
-fn parse_millis(millis: &str) -> Result<Duration, String> {
-    let millis: f64 = millis.trim_end_matches("ms").parse().map_err(|_| "expected a number of milliseconds")?;
-    Duration::try_from_secs_f64(millis / 1e3).map_err(|error| error.to_string())
+fn parse_millis(text: &str) -> Result<Duration, String> {
+    parse_duration(text, "ms", 1e3)
 }
 
-fn parse_rate(rate: &str) -> Result<f64, String> {
-    let rate: f64 = rate.parse().map_err(|_| "expected a number of records per second")?;
-    if rate.is_finite() && rate > 0.0 { Ok(rate) } else { Err("must be above 0".to_owned()) }
+/// Parses a duration. A number without a unit has the option's own, of which a second has `per_second`.
+fn parse_duration(text: &str, own_unit: &str, per_second: f64) -> Result<Duration, String> {
+    match text.trim_end_matches(own_unit).parse::<f64>() {
+        Ok(number) => Duration::try_from_secs_f64(number / per_second).map_err(|error| error.to_string()),
+        Err(_) => typed::duration(text),
+    }
+}
+
+fn parse_rate(text: &str) -> Result<f64, String> {
+    let count = text.trim_end_matches("/s");
+    let is_size = count.ends_with(['B', 'b', 'i']);
+    match typed::amount(count, 1000) {
+        Ok(rate) if rate > 0.0 && !is_size => Ok(rate),
+        _ => Err("expected a number of records per second above 0, such as 5000 or 5k".to_owned()),
+    }
 }
 
 /// Parses a byte size that fits the protocol's 32-bit length fields.
@@ -387,21 +411,8 @@ fn parse_bytes(text: &str) -> Result<usize, String> {
 }
 
 fn parse_amount(text: &str) -> Result<u64, String> {
-    let lower = text.to_ascii_lowercase();
-    let lower = lower.strip_suffix("ib").or(lower.strip_suffix('b')).unwrap_or(&lower);
-    let (digits, shift) = match lower.strip_suffix(['k', 'm', 'g']) {
-        Some(digits) if lower.ends_with('k') => (digits, 10),
-        Some(digits) if lower.ends_with('m') => (digits, 20),
-        Some(digits) => (digits, 30),
-        None => (lower, 0),
-    };
-    let number: u32 = digits.parse().map_err(|_| "expected a number of bytes, optionally followed by k, m or g")?;
-    Ok(u64::from(number) << shift)
-}
-
-fn parse_config(config: &str) -> Result<(String, String), String> {
-    let (name, value) = config.split_once('=').ok_or("expected name=value")?;
-    Ok((name.to_owned(), value.to_owned()))
+    let bytes = typed::amount(text, 1024)?;
+    if bytes.fract() == 0.0 { Ok(bytes as u64) } else { Err("expected a whole number of bytes".to_owned()) }
 }
 
 #[cfg(test)]
@@ -426,7 +437,22 @@ mod tests {
         assert!(parse_seconds("-1").is_err());
         assert!(parse_rate("0").is_err());
         assert!(parse_rate("inf").is_err());
-        assert_eq!(parse_config("a=b=c"), Ok(("a".to_owned(), "b=c".to_owned())));
+    }
+
+    #[test]
+    fn options_take_the_units_of_goatq() {
+        assert_eq!(["1.5k", "1.5 KiB", "1,5kB"].map(parse_bytes), [Ok(1536), Ok(1536), Ok(1536)]);
+        assert_eq!(parse_amount("1TB"), Ok(1 << 40));
+        for text in ["120", "120s", "2m", "2 minutes", "120000ms", "PT2M"] {
+            assert_eq!(parse_seconds(text), Ok(Duration::from_secs(120)), "{text}");
+        }
+        for text in ["500", "500ms", "0.5s", "500000us"] {
+            assert_eq!(parse_millis(text), Ok(Duration::from_millis(500)), "{text}");
+        }
+        assert_eq!(["5k", "5000/s", "0.5"].map(parse_rate), [Ok(5000.0), Ok(5000.0), Ok(0.5)]);
+        assert!(parse_bytes("1.5").is_err() && parse_bytes("1,024").is_err());
+        assert!(parse_seconds("1M").is_err() && parse_seconds("1,800").is_err());
+        assert!(parse_rate("5MB/s").is_err() && parse_rate("5,000").is_err());
     }
 
     #[test]

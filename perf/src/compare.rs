@@ -3,6 +3,7 @@
 mod goals;
 mod html;
 mod idle_disk;
+mod kind;
 mod markdown;
 mod omb;
 mod plot;
@@ -211,7 +212,8 @@ impl<'a> Bench<'a> {
         let signals = runtime.block_on(async { Signals::install() })?;
         let mut bench = Self { args, runtime, signals, systems: Vec::new() };
         for system in &args.system {
-            bench.systems.push(System::running(system)?);
+            let system = bench.interruptible(System::running(system))?;
+            bench.systems.push(system);
         }
         for (index, start) in args.start.iter().enumerate() {
             let port = args.port_base + 10 * u16::try_from(index)?;
@@ -231,14 +233,13 @@ impl<'a> Bench<'a> {
     }
 
     /// Looks for mistakes before any cluster gets load.
-    fn check(&mut self) -> Result<()> {
+    fn check(&self) -> Result<()> {
         for folder in self.args.html.iter().chain(&self.args.json).filter_map(|path| path.parent()) {
             ensure!(folder.as_os_str().is_empty() || folder.is_dir(), "{} is not a directory", folder.display());
         }
         let mut names = BTreeSet::new();
         for system in &self.systems {
             ensure!(names.insert(&system.name), "two clusters are named {}; give each its own name=", system.name);
-            self.runtime.block_on(self.signals.interruptible(system.check()))?;
         }
         Ok(())
     }

@@ -2,23 +2,27 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, IoSlice};
+use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use bytes::{Bytes, BytesMut};
 use goatq_protocol::client::{ClientCodec, decode_correlated, response_length};
 use goatq_protocol::message::{ApiVersionsRequest, ApiVersionsResponse};
 use goatq_protocol::wire::{Request, VersionRange, Versioned};
-use goatq_protocol::{ApiKey, ErrorCode, frame};
+use goatq_protocol::{ApiKey, ErrorCode, frame, typed};
 use goatq_security::client::{Renewal, RequestChannel};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
+use crate::clock::within;
 use crate::security::{self, ReadHalf, WriteHalf};
 
 /// The maximum response size, far above any fetch.max.bytes.
 const MAX_FRAME: usize = 1 << 30;
 /// The buffer space reserved for a read of unknown size.
 const READ_SIZE: usize = 64 * 1024;
+/// How long a bootstrap server may take to accept a login, before the next one is tried.
+const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A connection that has completed the ApiVersions exchange.
 pub(crate) struct Connection {
@@ -49,10 +53,21 @@ pub(crate) struct Receiver {
 }
 
 impl Connection {
-    pub(crate) async fn open(address: &str) -> Result<Self> {
-        let stream = TcpStream::connect(address).await.with_context(|| format!("connecting to {address}"))?;
+    /// Connects to the first of a list of brokers that responds.
+    pub(crate) async fn open(addresses: &str) -> Result<Self> {
+        let mut addresses = typed::addresses(addresses).map_err(anyhow::Error::msg)?;
+        let (last_host, last_port) = addresses.pop().context("no address")?;
+        for (host, port) in addresses {
+            if let Ok(connection) = within(BOOTSTRAP_TIMEOUT, Box::pin(Self::open_one(&host, port))).await {
+                return Ok(connection);
+            }
+        }
+        Self::open_one(&last_host, last_port).await
+    }
+
+    async fn open_one(host: &str, port: u16) -> Result<Self> {
+        let stream = TcpStream::connect((host, port)).await.with_context(|| format!("connecting to {host}:{port}"))?;
         stream.set_nodelay(true)?;
-        let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
         let (read, write) = security::encrypt(stream, host).await?;
         let codec = ClientCodec::new("goatq-perf");
         let sender =

@@ -4,8 +4,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use goatq_protocol::typed;
 
-use crate::args::{parse_amount, parse_bytes, parse_config, parse_millis, parse_rate, parse_seconds};
+use crate::args::{UNITS, parse_amount, parse_bytes, parse_millis, parse_rate, parse_seconds};
 use crate::compare::{Running, Start};
 use crate::workload::{Durability, Overrides};
 
@@ -17,14 +18,15 @@ Example, which creates and deletes its own topics:
 
 /// Options of `compare`.
 #[derive(Debug, Clone, Args)]
-#[command(after_help = EXAMPLE)]
+#[command(after_help = format!("{UNITS}\n\n{EXAMPLE}"))]
 pub(crate) struct CompareArgs {
     /// A broker to start, as NAME=COMMAND; may be repeated. The command is run by sh, with {port} and {dir}
     /// substituted. If it exits with status 0, its last output line must list the process ids of the brokers it started
     #[arg(long)]
     pub(crate) start: Vec<Start>,
-    /// A running cluster, as name=NAME,bootstrap=HOST:PORT; may be repeated. Further fields: config=FILE for its client
-    /// properties in place of --command-config, pid=PID for each broker on this machine, and kind=goatq|kafka
+    /// A running cluster, as name=NAME,bootstrap=HOST:PORT[,HOST:PORT]; may be repeated. Further fields: config=FILE for
+    /// its client properties in place of --command-config, pid=PID for each broker on this machine, and
+    /// kind=goatq|kafka if a proxy hides which it is
     #[arg(long)]
     pub(crate) system: Vec<Running>,
     /// Comma-separated workloads: names, OpenMessaging Benchmark YAML files, `goals` (one node) or `cluster-goals`
@@ -123,7 +125,7 @@ pub(crate) struct CompareArgs {
     #[arg(long, value_parser = parse_amount)]
     pub(crate) backlog: Option<u64>,
     /// Topic config for every cluster, as name=value; may be repeated
-    #[arg(long, value_parser = parse_config)]
+    #[arg(long, value_parser = typed::config)]
     pub(crate) topic_config: Vec<(String, String)>,
 }
 

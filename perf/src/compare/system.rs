@@ -7,11 +7,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
+use goatq_protocol::typed;
 use goatq_security::client::ClientSecurity;
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 use tempfile::TempDir;
 
 use crate::clock::{Clock, within};
+use crate::compare::kind::BrokerKind;
 use crate::wire::Connection;
 use crate::workload::{Durability, Target};
 use crate::{cluster, security};
@@ -27,31 +29,6 @@ const LAUNCHER_EXIT_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a broker may take to stop before it is killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The kind of broker, which determines the topic config that sets durability.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum BrokerKind {
-    Goatq,
-    Kafka,
-}
-
-impl BrokerKind {
-    fn of(name: &str) -> Self {
-        if name.to_ascii_lowercase().contains("goatq") { Self::Goatq } else { Self::Kafka }
-    }
-
-    fn configs(self, durability: Durability) -> Vec<(String, String)> {
-        let (name, value) = match (self, durability) {
-            (_, Durability::Default) => return Vec::new(),
-            (Self::Goatq, Durability::PageCache) => ("durability", "page-cache"),
-            (Self::Goatq, Durability::Synced) => ("durability", "fsync"),
-            (Self::Goatq, Durability::FsyncMajority) => ("durability", "fsync-majority"),
-            (Self::Kafka, Durability::PageCache) => ("flush.messages", "9223372036854775807"),
-            (Self::Kafka, Durability::Synced | Durability::FsyncMajority) => ("flush.messages", "1"),
-        };
-        vec![(name.to_owned(), value.to_owned())]
-    }
-}
-
 /// A broker that is already running: `name=goatq,bootstrap=127.0.0.1:9092,config=client.properties,pid=7`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Running {
@@ -59,32 +36,38 @@ pub(crate) struct Running {
     bootstrap: String,
     config: Option<PathBuf>,
     pids: Vec<u32>,
-    kind: BrokerKind,
+    /// `None` to ask the broker.
+    kind: Option<BrokerKind>,
 }
 
 impl FromStr for Running {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let (mut name, mut bootstrap, mut pids, mut kind) = (None, None, Vec::new(), None);
+        let mut name = None;
+        let mut servers = Vec::new();
         let mut config = None;
+        let mut pids = Vec::new();
+        let mut kind = None;
+        let mut key = "";
         for field in text.split(',') {
-            match field.split_once('=') {
+            let pair = field.split_once('=');
+            key = pair.map_or(key, |(key, _)| key);
+            match pair {
                 Some(("name", value)) => name = Some(value.to_owned()),
-                Some(("bootstrap", value)) => bootstrap = Some(value.to_owned()),
+                Some(("bootstrap", value)) => servers = vec![value],
+                None if key == "bootstrap" => servers.push(field),
                 Some(("config", value)) => config = Some(PathBuf::from(value)),
                 Some(("pid", value)) => pids.push(value.parse().map_err(|_| format!("pid={value}: not a number"))?),
                 Some(("kind", "goatq")) => kind = Some(BrokerKind::Goatq),
                 Some(("kind", "kafka")) => kind = Some(BrokerKind::Kafka),
-                None if field.contains(':') => {
-                    return Err(format!("{field}: give one address, as bootstrap=HOST:PORT"));
-                }
                 _ => return Err(format!("{field}: expected name=, bootstrap=, config=, pid= or kind=goatq|kafka")),
             }
         }
         let name = name.ok_or("name= is missing")?;
-        let kind = kind.unwrap_or_else(|| BrokerKind::of(&name));
-        Ok(Self { bootstrap: bootstrap.ok_or("bootstrap= is missing")?, name, config, pids, kind })
+        let bootstrap = servers.join(",");
+        typed::addresses(&bootstrap).map_err(|error| format!("bootstrap=: {error}"))?;
+        Ok(Self { name, bootstrap, config, pids, kind })
     }
 }
 
@@ -129,24 +112,26 @@ struct Started {
 }
 
 impl System {
-    pub(crate) fn running(running: &Running) -> Result<Self> {
+    /// Checks that the cluster accepts the client's settings, and says which one it is.
+    pub(crate) async fn running(running: &Running) -> Result<Self> {
         let Running { name, bootstrap, config, pids, kind } = running.clone();
         let security = match config {
             Some(path) => Arc::new(ClientSecurity::from_file(&path).with_context(|| name.clone())?),
             None => security::settings(),
         };
-        Ok(Self { name, bootstrap, pids, kind, security, _started: None })
-    }
-
-    /// Checks that the cluster accepts the client's settings, and says which one it is.
-    pub(crate) async fn check(&self) -> Result<()> {
-        let Self { name, bootstrap, .. } = self;
-        let asking = async { cluster::metadata(&mut Connection::open(bootstrap).await?, &[]).await };
-        let metadata = within(CONNECT_TIMEOUT, security::scope(&self.security, asking)).await.with_context(|| {
-            format!("cannot use {name} at {bootstrap} (check bootstrap=, and the TLS and SASL settings in config=FILE)")
-        })?;
-        eprintln!("{name} is at {bootstrap}, with cluster id {}", metadata.cluster_id.as_deref().unwrap_or("unknown"));
-        Ok(())
+        let asking = async {
+            let mut connection = Connection::open(&bootstrap).await?;
+            let cluster_id = cluster::metadata(&mut connection, &[]).await?.cluster_id;
+            Ok((cluster_id, BrokerKind::ask(&mut connection).await?))
+        };
+        let (cluster_id, found) =
+            within(CONNECT_TIMEOUT, security::scope(&security, asking)).await.with_context(|| {
+                format!(
+                    "cannot use {name} at {bootstrap} (check bootstrap=, and the TLS and SASL settings in config=FILE)"
+                )
+            })?;
+        eprintln!("{name} is at {bootstrap}, with cluster id {}", cluster_id.as_deref().unwrap_or("unknown"));
+        Ok(Self { name, bootstrap, pids, kind: kind.unwrap_or(found), security, _started: None })
     }
 
     /// Starts a broker in a new directory under `dir` and waits until it responds.
@@ -170,7 +155,9 @@ impl System {
         started.pids = wait_until_serving(&mut started.child, start, &bootstrap, &output).await?;
         let (name, pids) = (start.name.clone(), started.pids.clone());
         let security = security::settings();
-        Ok(Self { kind: BrokerKind::of(&name), name, bootstrap, pids, security, _started: Some(started) })
+        let asking = async { BrokerKind::ask(&mut Connection::open(&bootstrap).await?).await };
+        let kind = within(CONNECT_TIMEOUT, asking).await.with_context(|| name.clone())?;
+        Ok(Self { kind, name, bootstrap, pids, security, _started: Some(started) })
     }
 
     /// Returns the settings that a workload needs to run against this broker.
@@ -286,8 +273,10 @@ mod tests {
     #[test]
     fn parses_system_arguments() {
         let running: Running = "name=a,bootstrap=h:1,pid=7,pid=8,kind=goatq".parse().unwrap();
-        assert_eq!((running.pids, running.kind), (vec![7, 8], BrokerKind::Goatq));
-        assert_eq!("name=kafka,bootstrap=h:1".parse::<Running>().unwrap().kind, BrokerKind::Kafka);
+        assert_eq!((running.pids, running.kind), (vec![7, 8], Some(BrokerKind::Goatq)));
+        let running: Running = "bootstrap=h:1,SSL://i:2,j,name=goatq".parse().unwrap();
+        assert_eq!((&running.bootstrap[..], running.kind), ("h:1,SSL://i:2,j", None));
+        assert!("bootstrap=h:1,name=a,i:2".parse::<Running>().is_err());
         for bad in ["", "name=a", "bootstrap=h:1", "name=a,bootstrap=h:1,pid=x", "name=a,bootstrap=h:1,kind=x"] {
             assert!(bad.parse::<Running>().is_err(), "{bad}");
         }

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use futures_util::future::try_join_all;
+use goatq_protocol::message::create_topics::CreatableTopicResult;
 use goatq_protocol::record::Compression;
 use goatq_security::client::ClientSecurity;
 
@@ -44,6 +45,24 @@ pub(crate) struct Target {
     pub(crate) rate: Option<f64>,
 }
 
+impl Target {
+    /// Reads the durability back from a new topic, so that no run has a wrong label.
+    fn check_durability(&self, topic: &CreatableTopicResult) -> Result<()> {
+        const REMEDY: &str = "check --topic-config and kind=, or pass --durability default";
+        for (name, value) in &self.configs {
+            let Some(configs) = topic.configs.as_ref().filter(|configs| !configs.is_empty()) else {
+                eprintln!("{}: {name} is unconfirmed; the user needs DescribeConfigs on its topics", self.label);
+                continue;
+            };
+            let value_of = |name: &str| configs.iter().find(|config| config.name == name)?.value.as_deref();
+            let found = value_of(name).unwrap_or("unset");
+            ensure!(found == value, "the topic's {name} is {found}, not {value}; {REMEDY}");
+            ensure!(name == "durability" || value_of("durability").is_none(), "this broker is goatQ; {REMEDY}");
+        }
+        Ok(())
+    }
+}
+
 /// Creates topics and runs the workload on them. Then deletes them, also after a failure or a signal. The run may take
 /// `extra_time` longer than its duration.
 pub(crate) async fn execute(
@@ -56,7 +75,8 @@ pub(crate) async fn execute(
     let mut topics = CreatedTopics::new(&target.bootstrap);
     let measuring = async {
         let brokers_timeout = if workload.is_stated { Duration::ZERO } else { cluster::BROKERS_TIMEOUT };
-        topics.create(&run.topic, &workload.topic_spec(target), brokers_timeout, signals).await?;
+        let created = topics.create(&run.topic, &workload.topic_spec(target), brokers_timeout, signals).await?;
+        target.check_durability(created.first().context("the broker created no topic")?)?;
         let limit = run.warm_up + run.duration + extra_time;
         signals.interruptible(clock::within(limit, Box::pin(run_workload(workload, target, &run)))).await
     };

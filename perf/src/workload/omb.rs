@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 
 use crate::workload::{Durability, Rate, Task, Workload};
 
@@ -116,7 +117,13 @@ impl File {
 
 /// Reads a workload file; `stem` names the workload.
 pub(super) fn from_yaml(stem: &str, text: &str) -> Result<Workload> {
-    let file: File = serde_saphyr::from_str(text).context("not a valid OpenMessaging Benchmark workload")?;
+    const INVALID: &str = "not a valid OpenMessaging Benchmark workload";
+    let settings: Option<BTreeMap<String, IgnoredAny>> = serde_saphyr::from_str(text).context(INVALID)?;
+    ensure!(
+        settings.is_some_and(|settings| !settings.is_empty()),
+        "the workload file is empty; state its settings, such as producerRate and messageSize"
+    );
+    let file: File = serde_saphyr::from_str(text).context(INVALID)?;
     file.workload(stem)
 }
 
@@ -257,6 +264,9 @@ mod tests {
         assert_eq!((workload.rate, workload.batch_records), (Rate::PerSecond(500_000.0), 1000));
         for bad in ["topics: 0", "topics: many", "topicz: 1", "- 1", "topics: [", "keyDistributor: SOME"] {
             assert!(from_yaml("x", bad).is_err(), "{bad}");
+        }
+        for empty in ["", " \n", "# a comment\n", "---\n", "{}"] {
+            assert!(from_yaml("x", empty).unwrap_err().to_string().contains("is empty"), "{empty}");
         }
         let full = from_yaml("x", "producerRate: 0\nconsumerBacklogSizeGB: 0.5").unwrap();
         assert_eq!((full.rate, full.task, full.backlog_bytes), (Rate::Full, Task::Drain, 500_000_000));

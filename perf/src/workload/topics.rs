@@ -36,7 +36,7 @@ impl<'a> CreatedTopics<'a> {
         spec: &TopicSpec,
         brokers_timeout: Duration,
         signals: &mut Signals,
-    ) -> Result<()> {
+    ) -> Result<Vec<CreatableTopicResult>> {
         let request = cluster::create_request(names, spec);
         let clock = Clock::start();
         loop {
@@ -48,7 +48,8 @@ impl<'a> CreatedTopics<'a> {
             let results = response.context("creating topics")?.topics;
             self.names.retain(|name| !results.iter().any(|topic| topic.name == *name && is_refused(topic)));
             if !results.iter().all(cluster::lacks_brokers) || clock.now() >= brokers_timeout {
-                return results.iter().try_for_each(cluster::check_created);
+                results.iter().try_for_each(cluster::check_created)?;
+                return Ok(results);
             }
             tokio::time::sleep(BACKOFF).await;
         }

@@ -20,6 +20,7 @@ fn every_kind_of_workload_is_measured_and_reported() {
     let folder = tempfile::tempdir().unwrap();
     let path = |name: &str| folder.path().join(name).display().to_string();
     let (one, other) = (Stub::start().unwrap(), Stub::start().unwrap());
+    one.state().is_goatq = true;
     // Both stub brokers run in this process.
     let system =
         |name: &str, stub: &Stub| format!("name={name},bootstrap=127.0.0.1:{},pid={}", stub.port, std::process::id());

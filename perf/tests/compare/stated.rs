@@ -68,6 +68,42 @@ fn each_cluster_gets_its_own_login_and_only_the_stated_configs() {
 }
 
 #[test]
+fn the_broker_decides_which_config_sets_the_durability_and_not_its_name() {
+    let goatq_named_kafka = cluster();
+    goatq_named_kafka.state().is_goatq = true;
+    let kafka_named_goatq = cluster();
+    let mut command = command(&goatq_named_kafka, "0.2");
+    let output = command.arg(system("goatq", &kafka_named_goatq)).arg("--durability=synced").output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    assert_eq!(format!("{:?}", goatq_named_kafka.state().configs), r#"[{"durability": "fsync"}]"#);
+    assert_eq!(format!("{:?}", kafka_named_goatq.state().configs), r#"[{"flush.messages": "1"}]"#);
+}
+
+#[test]
+fn a_run_with_another_durability_than_its_label_fails() {
+    let stub = cluster();
+    stub.state().is_goatq = true;
+    let run = |argument: &str| command(&stub, "0.2").args(["--durability=page-cache", argument]).output().unwrap();
+    assert_fails(&run("--topic-config=durability=fsync"), "the topic's durability is fsync, not page-cache");
+    assert_fails(&run(&(system("other", &stub) + ",kind=kafka")), "this broker is goatQ");
+    assert_eq!(topics(&stub), ["perf-orders"]);
+
+    stub.state().withholds_configs = true;
+    let output = run("--keys=0");
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success() && errors.contains("durability is unconfirmed"), "{errors}");
+}
+
+#[test]
+fn a_bootstrap_server_that_is_down_is_skipped() {
+    let stub = cluster();
+    let other = format!("--system=name=other,bootstrap=127.0.0.1:0,PLAINTEXT://127.0.0.1:{}", stub.port);
+    let output = command(&stub, "200ms").args([&other, "--topic-config=retention.ms=1h"]).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    assert_eq!(format!("{:?}", stub.state().configs), r#"[{"retention.ms": "3600000"}, {"retention.ms": "3600000"}]"#);
+}
+
+#[test]
 fn the_bootstrap_broker_need_not_be_the_controller() {
     let broker = cluster().add_broker().unwrap();
     let output = command(&broker, "0.2").output().unwrap();
@@ -126,7 +162,7 @@ fn a_mistake_is_reported_before_any_load() {
     for (argument, message) in [
         (system("kafka", &stub), "two clusters are named kafka"),
         (system("goatq", &stub) + ",config=/no/such/file", "goatq: cannot read the client properties"),
-        ("--system=name=goatq,bootstrap=127.0.0.1".to_owned(), "cannot use goatq at 127.0.0.1"),
+        ("--system=name=goatq,bootstrap=127.0.0.1:0".to_owned(), "cannot use goatq at 127.0.0.1:0"),
         ("--html=/no/such/load.html".to_owned(), "/no/such is not a directory"),
         ("--in-flight=0".to_owned(), "--in-flight must be above 0"),
         ("--backlog=1g".to_owned(), "--backlog needs a --workload"),

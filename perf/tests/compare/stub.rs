@@ -9,8 +9,8 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use bytes::Bytes;
 use goatq_protocol::header::RequestHeader;
-use goatq_protocol::message::api_versions::ApiVersion;
-use goatq_protocol::message::create_topics::CreatableTopicResult;
+use goatq_protocol::message::api_versions::{ApiVersion, SupportedFeatureKey};
+use goatq_protocol::message::create_topics::{CreatableTopicConfigs, CreatableTopicResult};
 use goatq_protocol::message::delete_topics::DeletableTopicResult;
 use goatq_protocol::message::fetch::{FetchableTopicResponse, PartitionData};
 use goatq_protocol::message::list_offsets::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
@@ -27,7 +27,7 @@ use goatq_protocol::{ApiKey, ErrorCode, frame};
 
 /// The supported APIs, each in a single version that uses topic names.
 const APIS: [(ApiKey, i16); 7] = [
-    (ApiKey::ApiVersions, 0),
+    (ApiKey::ApiVersions, 3),
     (ApiKey::Metadata, 9),
     (ApiKey::CreateTopics, 5),
     (ApiKey::DeleteTopics, 4),
@@ -44,6 +44,10 @@ type Log = Vec<(i64, Bytes)>;
 /// The broker's state.
 #[derive(Debug, Default)]
 pub(crate) struct State {
+    /// Whether the broker has goatQ's feature and its topic config `durability`.
+    pub(crate) is_goatq: bool,
+    /// Whether CreateTopics returns no configs, as to a user without DescribeConfigs.
+    pub(crate) withholds_configs: bool,
     pub(crate) topics: BTreeMap<String, Vec<Log>>,
     /// Whether a Produce request has arrived in a renewed SASL session.
     pub(crate) has_renewed_producer: bool,
@@ -120,7 +124,13 @@ impl Stub {
                     min_version: version,
                     max_version: version,
                 };
-                reply(header, &ApiVersionsResponse { api_keys: APIS.map(api).to_vec(), ..Default::default() })
+                let name = if self.state().is_goatq { "goatq.format.version" } else { "metadata.version" };
+                let response = ApiVersionsResponse {
+                    api_keys: APIS.map(api).to_vec(),
+                    supported_features: vec![SupportedFeatureKey { name: name.into(), min_version: 1, max_version: 1 }],
+                    ..Default::default()
+                };
+                reply(header, &response)
             }
             ApiKey::SaslHandshake => reply(header, &SaslHandshakeResponse::default()),
             ApiKey::SaslAuthenticate => {
@@ -181,10 +191,20 @@ impl Stub {
             let configs = topic.configs.iter().map(|config| {
                 (config.name.to_string(), config.value.as_ref().map(ToString::to_string).unwrap_or_default())
             });
-            state.configs.push(configs.collect());
+            let mut configs: BTreeMap<String, String> = configs.collect();
+            state.configs.push(configs.clone());
+            if state.is_goatq {
+                configs.entry("durability".to_owned()).or_insert_with(|| "fsync".to_owned());
+            }
+            let configs = configs.into_iter().map(|(name, value)| CreatableTopicConfigs {
+                name: name.into(),
+                value: Some(value.into()),
+                ..Default::default()
+            });
             topics.push(CreatableTopicResult {
                 name: topic.name.clone(),
                 error_code: state.create_error,
+                configs: if state.withholds_configs { None } else { Some(configs.collect()) },
                 ..Default::default()
             });
         }
