@@ -40,6 +40,10 @@ use spare::FdReserve;
 #[cfg(test)]
 mod tests;
 
+/// Stands for a file system that reports a size of 0, as a tmpfs without a limit and some FUSE file systems do. The sum
+/// over a cluster's directories must not overflow.
+const UNLIMITED_SPACE: Space = Space { total: 1 << 50, available: 1 << 50 };
+
 /// A read that was partly served from the page cache.
 #[derive(Debug)]
 pub struct PartialRead {
@@ -248,6 +252,9 @@ impl<D: Driver> Disk for OsDisk<D> {
 
     fn space(&self, path: &Path) -> io::Result<Space> {
         let stat = rustix::fs::statvfs(path)?;
+        if stat.f_blocks == 0 {
+            return Ok(UNLIMITED_SPACE);
+        }
         let bytes = |blocks: u64| blocks.saturating_mul(stat.f_frsize);
         Ok(Space { total: bytes(stat.f_blocks), available: bytes(stat.f_bavail) })
     }

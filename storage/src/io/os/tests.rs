@@ -118,3 +118,12 @@ fn writes_of_many_slices_survive_being_written_in_parts() {
     assert_eq!(file.read_at(&mut read, 0).unwrap(), 9_011);
     assert_eq!((&read[..11], &read[11..]), (&[0; 11][..], &content[..]));
 }
+
+#[test]
+fn a_file_system_without_a_size_is_not_full() {
+    let without_size = Path::new("/proc");
+    assert_eq!(rustix::fs::statvfs(without_size).unwrap().f_blocks, 0);
+    let health = crate::health::DirHealth::new(crate::io::default_disk(), without_size, Default::default());
+    health.check_space().unwrap();
+    assert!(health.has_space_for(1 << 40) && !health.is_exhausted());
+}
