@@ -1,4 +1,4 @@
-//! `goatq serve`: one node in this process until SIGTERM or SIGINT.
+//! `goatq serve`: one node in this process until a signal stops it.
 
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -43,7 +43,7 @@ pub(super) fn run(args: &SettingsArgs) -> anyhow::Result<ExitCode> {
 
 fn run_node(args: &SettingsArgs, writer: &LogWriter) -> anyhow::Result<ExitCode> {
     signals::set_limit(Some(START_STEP_TIMEOUT));
-    let stop = signals::graceful().context("cannot handle SIGTERM and SIGINT")?;
+    let stop = signals::graceful_for_node().context("cannot handle signals")?;
     let loggers = logging::init(writer)?;
     // Raise the limit before detecting the machine, because the connection and open file limits derive from it.
     raise_open_files();

@@ -16,8 +16,14 @@ const SIGNALLED: i32 = 128;
 /// How long a command may clean up after an abort.
 const ABORT_LIMIT: Duration = Duration::from_secs(5);
 
-static STATE: Mutex<State> =
-    Mutex::new(State { is_listening: false, graceful: None, abort: None, limit: None, is_finished: false });
+static STATE: Mutex<State> = Mutex::new(State {
+    is_listening: false,
+    graceful: None,
+    abort: None,
+    on_hangup: None,
+    limit: None,
+    is_finished: false,
+});
 static BEFORE_EXIT: OnceLock<fn()> = OnceLock::new();
 
 struct State {
@@ -26,8 +32,18 @@ struct State {
     graceful: Option<CancellationToken>,
     /// A signal that ends the process cancels this first.
     abort: Option<CancellationToken>,
+    on_hangup: Option<OnHangup>,
     limit: Option<Duration>,
     is_finished: bool,
+}
+
+/// What SIGHUP does, unless the process runs under `nohup`.
+#[derive(Clone, Copy)]
+enum OnHangup {
+    Abort,
+    /// It counts as the first signal, but never as the second: both the kernel and the shell report a closed terminal.
+    Stop,
+    KeepRunning,
 }
 
 /// Makes the signals end process 1 as they end any other process.
@@ -41,9 +57,19 @@ pub fn graceful() -> io::Result<CancellationToken> {
     listen().map(|()| token)
 }
 
+/// Like [`graceful`], for a node. On a terminal, SIGHUP stops it as it stops Kafka. Without one, the sender expects a
+/// daemon to reload, and systemd would not restart a node that stopped.
+#[expect(clippy::disallowed_methods, reason = "the terminal is on no data disk")]
+pub fn graceful_for_node() -> io::Result<CancellationToken> {
+    let has_terminal = std::fs::File::open("/dev/tty").is_ok();
+    STATE.lock().on_hangup = Some(if has_terminal { OnHangup::Stop } else { OnHangup::KeepRunning });
+    graceful()
+}
+
 /// Returns the token of [`graceful`], and one that a second signal or SIGHUP cancels shortly before the process ends.
 pub(crate) fn graceful_or_abort() -> io::Result<(CancellationToken, CancellationToken)> {
     let abort = STATE.lock().abort.get_or_insert_default().clone();
+    STATE.lock().on_hangup = Some(OnHangup::Abort);
     Ok((graceful()?, abort))
 }
 
@@ -76,16 +102,28 @@ fn listen() -> io::Result<()> {
         return Ok(());
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let handles_hangup = STATE.lock().abort.is_some() && hangup_is_fatal();
-    let (mut terminate, mut interrupt, hangup) = {
-        let _context = runtime.enter();
-        let hangup = handles_hangup.then(|| signal(SignalKind::hangup())).transpose()?;
-        (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?, hangup)
-    };
+    let context = runtime.enter();
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut aborting_hangup = None;
+    let mut stopping_hangup = None;
+    let on_hangup = STATE.lock().on_hangup;
+    if let Some(on_hangup) = on_hangup
+        && hangup_is_fatal()
+    {
+        let hangup = signal(SignalKind::hangup())?;
+        match on_hangup {
+            OnHangup::Abort => aborting_hangup = Some(hangup),
+            OnHangup::Stop => stopping_hangup = Some(hangup),
+            OnHangup::KeepRunning => drop(runtime.spawn(log_hangups(hangup))),
+        }
+    }
+    drop(context);
     let wait = async move {
         let first = tokio::select! {
             _ = terminate.recv() => SignalKind::terminate(),
             _ = interrupt.recv() => SignalKind::interrupt(),
+            Some(()) = async { stopping_hangup.as_mut()?.recv().await } => SignalKind::hangup(),
         };
         let Some(graceful) = STATE.lock().graceful.clone() else { return SIGNALLED + first.as_raw_value() };
         if graceful.is_cancelled() {
@@ -103,13 +141,22 @@ fn listen() -> io::Result<()> {
     };
     #[expect(clippy::disallowed_methods, reason = "the main thread may be waiting for a disk or a terminal")]
     let run = move || {
-        let exit_code = runtime.block_on(abort_after(wait, hangup));
+        let exit_code = runtime.block_on(abort_after(wait, aborting_hangup));
         if let Some(last_step) = BEFORE_EXIT.get() {
             last_step();
         }
         std::process::exit(if STATE.lock().is_finished { 0 } else { exit_code })
     };
     std::thread::Builder::new().name("signals".into()).spawn::<_, ()>(run).map(drop)
+}
+
+async fn log_hangups(mut hangup: Signal) {
+    while hangup.recv().await.is_some() {
+        tracing::warn!(
+            "ignoring SIGHUP; the node reads its configuration file only when it starts, and reloads certificates by \
+             itself. Send SIGTERM to stop it"
+        );
+    }
 }
 
 /// Waits for a signal that ends the process, lets the command clean up, and returns the exit code.

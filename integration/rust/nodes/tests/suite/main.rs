@@ -15,6 +15,7 @@ mod fetch;
 mod fetch_min_bytes;
 mod fetch_sessions;
 mod groups;
+mod hangup;
 mod host_names;
 mod http_limits;
 mod kafka_metrics;
