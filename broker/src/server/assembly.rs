@@ -18,6 +18,7 @@ mod listeners;
 mod mirrors;
 mod network;
 mod preflight;
+mod private_tmp;
 mod queues;
 mod recovery;
 mod renewals;

@@ -1,7 +1,7 @@
 //! Watches the log directories: reports their problems, also while the start waits for a quorum, and gives up the
 //! leaderships in those that cannot store records. A thread of its own does both, because a disk can block any other.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use goatq_cluster::replica::resign::Resigner;
 use goatq_cluster::replica::stall::{SAMPLE_INTERVAL, StallWatch};
@@ -15,7 +15,7 @@ use goatq_storage::log_dir::LogDir;
 use super::device::Device;
 use super::start::StartupContext;
 use super::storage::OpenDirs;
-use super::{ballast, slow_disk};
+use super::{ballast, private_tmp, slow_disk};
 
 /// Starts watching, and returns the thread that does it.
 pub(super) fn start(starting: &StartupContext, dirs: &OpenDirs, workers: &Arc<Workers>) -> Background {
@@ -23,7 +23,14 @@ pub(super) fn start(starting: &StartupContext, dirs: &OpenDirs, workers: &Arc<Wo
     for dir in dirs.all() {
         background.spawn(ballast::restore(dir, starting.config.current(), starting.offload));
     }
+    let temporary = Arc::new(OnceLock::new());
     if starting.offload == Offload::Threads {
+        let config = starting.config.clone();
+        let found = temporary.clone();
+        // The directory of tiered storage may hang, so nothing waits for this.
+        background.spawn(Offload::Threads.run(move || {
+            found.get_or_init(|| private_tmp::problems(&config));
+        }));
         background = background.on_thread("disk-watch");
         if !starting.config.stall_timeout().is_zero() {
             for dir in dirs.all() {
@@ -40,7 +47,9 @@ pub(super) fn start(starting: &StartupContext, dirs: &OpenDirs, workers: &Arc<Wo
             tokio::time::sleep(SAMPLE_INTERVAL).await;
             let are_busy: Vec<_> = devices.iter_mut().map(Device::is_busy).collect();
             watch.sample(&are_busy);
-            health.set_problems("disks", problems(node_id, &dirs, &watch));
+            let mut problems = problems(node_id, &dirs, &watch);
+            problems.extend(temporary.get().into_iter().flatten().cloned());
+            health.set_problems("disks", problems);
         }
     });
     background
