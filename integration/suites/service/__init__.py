@@ -1,0 +1,1 @@
+"""The Debian package under systemd, in a QEMU guest."""
