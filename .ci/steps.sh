@@ -24,11 +24,12 @@ install_tools() {
   require_helm
 }
 
-# Builds the node and goatq-perf. The step keeps copies, because a build with other features replaces Cargo's files.
+# Builds the node and goatq-perf: build_optimized PROFILE [CARGO_OPTION...]
+# The step keeps copies, because a build with other features replaces Cargo's files.
 build_optimized() {
   if [ -z "${GOATQ:-}" ]; then
-    cargo build --locked --release --package goatq-broker --package goatq-perf --bin goatq --bin goatq-perf "$@"
-    cp "$target"/release/{goatq,goatq-perf} "$results"
+    cargo build --locked --package goatq-broker --package goatq-perf --bin goatq --bin goatq-perf --profile "$@"
+    cp "$target/$1"/{goatq,goatq-perf} "$results"
   fi
   "${GOATQ:-$results/goatq}" version
 }
