@@ -22,6 +22,8 @@ use crate::Result;
 pub use kafka::compare_with_kafka;
 pub use side::Side;
 
+const EXCLUDED_TOPICS: &str = "topics that the options leave out";
+
 /// Values by the name of an item.
 type Items = BTreeMap<String, String>;
 
@@ -65,6 +67,9 @@ pub struct Difference {
 pub async fn compare(here: &Side<'_>, there: &Side<'_>, options: &CompareOptions, meter: &Meter) -> Result<Comparison> {
     let (ours, theirs) = tokio::try_join!(inventory(here, options, meter), inventory(there, options, meter))?;
     let mut comparison = Comparison::default();
+    for topic in here.excluded_topics.iter().chain(&there.excluded_topics) {
+        comparison.skip(EXCLUDED_TOPICS, topic.clone());
+    }
     let expected = expected::items(here, there);
     for kind in StateKind::ALL {
         let Some((ours, theirs)) = ours.get(&kind).zip(theirs.get(&kind)) else {

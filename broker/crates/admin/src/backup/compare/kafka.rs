@@ -1,7 +1,8 @@
 //! Compares a *copy* with its *source*, an Apache Kafka, through the public APIs of both.
 //!
 //! 1. While a mirror follows the source, the copy may be behind. Otherwise both sides must have the same.
-//! 2. Neither compaction nor retention makes a difference, whenever and wherever it runs.
+//! 2. A record that the copy lacks is a difference, unless there is evidence that its retention or compaction removed
+//!    it. Neither makes a difference, whenever and wherever it runs.
 //! 3. The result names all that was left out.
 //!
 //! | Part | Where |
@@ -9,8 +10,14 @@
 //! | What the mirrors copy | [`scope`] |
 //! | Reading topics, configs, ACLs and group offsets | [`snapshot`] |
 //! | Comparing them | [`metadata`] |
+//! | Topics that the source hides from the user | [`denied`] |
 //! | Comparing the records of a partition | [`records`] |
+//! | The evidence of retention and compaction | [`cleanup`] |
 
+mod cleanup;
+mod denied;
+mod findings;
+mod markers;
 mod metadata;
 mod reader;
 mod records;
@@ -33,6 +40,7 @@ use super::{CompareOptions, Comparison, Difference, kind_of};
 use crate::backup::calls::Leaders;
 use crate::backup::{Meter, transient};
 use crate::{Admin, ErrorKind, Result};
+use cleanup::Cleanup;
 use records::{MAX_KEYS, Outcome, Rules};
 use scope::Scope;
 use snapshot::Snapshot;
@@ -53,6 +61,33 @@ struct State {
     scope: Scope,
     source: Snapshot,
     copy: Snapshot,
+}
+
+impl State {
+    /// Returns how many of the source's partitions the copy has.
+    fn copied_partitions(&self, topic: &str) -> usize {
+        let size = |side: &Snapshot| side.topics.get(topic).map_or(0, |topic| topic.partitions);
+        size(&self.source).min(size(&self.copy))
+    }
+
+    /// Returns whether a partition is about to follow the source, or has begun to since the mirrors reported.
+    fn is_settling(&self) -> bool {
+        let is_new = |topic: &String| self.scope.is_adding(topic, self.copied_partitions(topic));
+        self.scope.is_recovering || self.source.topics.keys().any(is_new)
+    }
+
+    /// Lists the partitions whose records count. That is all of the source's, except those that it has added during the
+    /// comparison and a mirror is about to add.
+    fn partitions(&self, options: &CompareOptions, differences: &[Difference]) -> Vec<(&str, i32)> {
+        let lasting: BTreeSet<_> = differences.iter().map(|difference| &difference.item).collect();
+        let mut partitions = Vec::new();
+        for (name, topic) in self.source.topics.iter().filter(|(name, _)| options.kinds.contains(&kind_of(name))) {
+            let is_lag = self.scope.is_adding(name, topic.partitions) && !lasting.contains(&metadata::topic_item(name));
+            let count = if is_lag { self.copied_partitions(name) } else { topic.partitions };
+            partitions.extend((0..).take(count).map(|partition| (name.as_str(), partition)));
+        }
+        partitions
+    }
 }
 
 /// Compares two clusters, or returns `None` if both are goatQ.
@@ -82,10 +117,16 @@ pub async fn compare_with_kafka(
 /// In the result, `here` is the copy.
 async fn compare(admins: Pair<&Admin>, options: &CompareOptions, meter: &Meter) -> Result<Comparison> {
     let (state, mut comparison) = compare_metadata(admins, options).await?;
-    compare_records(admins, &state, options, meter, &mut comparison).await?;
+    let partitions = state.partitions(options, &comparison.differences);
+    if !options.kinds.contains(&StateKind::Topics) {
+        comparison.differences.retain(|difference| difference.kind != StateKind::Topics.name());
+    }
+    compare_records(admins, &state, partitions, options, meter, &mut comparison).await?;
+    Box::pin(denied::add(admins.source, &state, options, &mut comparison)).await;
+    comparison.differences.sort_by(|a, b| (a.kind, &a.item).cmp(&(b.kind, &b.item)));
     let kinds = StateKind::ALL.into_iter().map(StateKind::name);
     comparison.not_compared = kinds.filter(|kind| !comparison.compared.contains_key(kind)).collect();
-    comparison.warnings = state.scope.problems;
+    comparison.warnings.extend(state.scope.problems);
     Ok(comparison)
 }
 
@@ -117,7 +158,7 @@ async fn compare_metadata(admins: Pair<&Admin>, options: &CompareOptions) -> Res
             comparison.skip("changes during the comparison", changed.item);
         }
         lasting = Some(comparison.differences.iter().map(|it| it.item.clone()).collect());
-        let may_change = state.scope.is_recovering || (state.scope.is_running() && !comparison.differences.is_empty());
+        let may_change = state.is_settling() || (state.scope.is_running() && !comparison.differences.is_empty());
         if !may_change || backoff.after(transient("the mirror is behind")).await.is_err() {
             return Ok((state, comparison));
         }
@@ -128,6 +169,7 @@ async fn compare_metadata(admins: Pair<&Admin>, options: &CompareOptions) -> Res
 async fn compare_records(
     admins: Pair<&Admin>,
     state: &State,
+    partitions: Vec<(&str, i32)>,
     options: &CompareOptions,
     meter: &Meter,
     comparison: &mut Comparison,
@@ -135,17 +177,11 @@ async fn compare_records(
     for kind in [StateKind::Records, StateKind::Schemas].iter().filter(|kind| options.kinds.contains(kind)) {
         comparison.compared.insert(kind.name(), 0);
     }
-    let topics = state.source.topics.iter().filter(|(name, _)| options.kinds.contains(&kind_of(name)));
-    let partitions = topics.flat_map(|(name, source)| {
-        let common = state.copy.topics.get(name).map_or(0, |copy| copy.partitions.min(source.partitions));
-        (0..).take(common).map(move |partition| (name.as_str(), partition))
-    });
-    meter.total.set(partitions.clone().count() as u64 * PARTITION_STEPS);
+    meter.total.set(partitions.len() as u64 * PARTITION_STEPS);
     let leaders = Pair { source: &Leaders::new(admins.source), copy: &Leaders::new(admins.copy) };
     let outcomes = stream::iter(partitions).map(async |(topic, partition)| {
         let topic_id = Uuid::ZERO;
-        let log =
-            |admin, leaders| ClusterLog { admin, leaders, topic, topic_id, partition, read_committed: true, meter };
+        let log = |admin, leaders| ClusterLog { admin, leaders, topic, topic_id, partition, meter };
         let logs = Pair { source: &log(admins.source, leaders.source), copy: &log(admins.copy, leaders.copy) };
         let name = format!("{topic}-{partition}");
         match Box::pin(compare_partition(logs, state)).await {
@@ -162,40 +198,45 @@ async fn compare_records(
         }
         outcome.skipped.into_iter().for_each(|reason| comparison.skip(reason, name.clone()));
     }
-    comparison.differences.sort_by(|a, b| (a.kind, &a.item).cmp(&(b.kind, &b.item)));
     Ok(())
 }
 
-/// Waits until the copy has what the source has now. Otherwise a copy that has barely begun would agree.
-async fn await_mirror(logs: Pair<&ClusterLog<'_>>) -> Result<()> {
-    let end = logs.source.offset(Bound::LastStable).await?;
+/// Waits until the copy has what the source has now. Otherwise a copy that has barely begun would agree. Returns
+/// the source's last stable offset.
+async fn await_mirror(logs: Pair<&ClusterLog<'_>>) -> Result<i64> {
+    let stable = logs.source.offset(Bound::LastStable).await?;
+    let end = logs.source.offset(Bound::HighWatermark).await?;
     let mut backoff = logs.copy.admin.backoff();
     while logs.copy.offset(Bound::HighWatermark).await? < end {
         backoff.after(transient("the mirror has not caught up; repeat this later, or raise --wait")).await?;
     }
-    Ok(())
+    Ok(stable)
 }
 
 async fn compare_partition(logs: Pair<&ClusterLog<'_>>, state: &State) -> Result<Outcome> {
     let ClusterLog { topic, partition, meter, .. } = *logs.source;
-    let copy = &state.copy.topics[topic];
     let clock = SystemClock::new();
     let steps = Cell::new(0);
     let progress = |share: f64| {
         let done = ((share * PARTITION_STEPS as f64) as u64).clamp(steps.get(), PARTITION_STEPS);
         meter.advance(done - steps.replace(done), 0);
     };
-    let rules = Rules {
-        is_compacted: copy.has_policy("compact") || state.source.topics[topic].has_policy("compact"),
+    let mut rules = Rules {
+        source_compacts: state.source.topics[topic].has_policy("compact"),
+        cleanup: state.copy.topics.get(topic).map(Cleanup::of).unwrap_or_default(),
         is_registry: topic == schemas::TOPIC,
         is_following: state.scope.mirrored_end(topic, partition).is_some(),
-        may_expire: &|timestamp| copy.may_expire(clock.wall_ms().saturating_sub(timestamp)),
+        awaited_stable: 0,
+        now_ms: &|| clock.wall_ms(),
         max_keys: MAX_KEYS,
         progress: &progress,
     };
     let outcome = async {
+        if partition as usize >= state.copied_partitions(topic) {
+            return records::without_copy(logs.source, &rules).await;
+        }
         if rules.is_following {
-            await_mirror(logs).await?;
+            rules.awaited_stable = await_mirror(logs).await?;
         }
         records::compare(logs, &rules).await
     };

@@ -2,6 +2,7 @@
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::time::Duration;
 
 use goatq_protocol::message::fetch::{FetchPartition, FetchRequest, FetchTopic, PartitionData};
@@ -25,6 +26,13 @@ pub(super) enum Bound {
     HighWatermark,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Isolation {
+    /// Leaves out markers and aborted batches, and ends at the last stable offset.
+    Committed,
+    Uncommitted,
+}
+
 pub(super) enum Fetched {
     /// `next` is above the offset of the fetch.
     Batches { batches: Vec<Batch>, next: i64 },
@@ -38,7 +46,31 @@ pub(super) trait Log {
     async fn offset(&self, bound: Bound) -> Result<i64>;
 
     /// `offset` is below the end of the log.
-    async fn fetch(&self, offset: i64) -> Result<Fetched>;
+    async fn fetch(&self, offset: i64, isolation: Isolation) -> Result<Fetched>;
+}
+
+/// Visits each batch at these offsets, also markers and aborted ones, while `visit` returns true.
+pub(super) async fn scan(
+    log: &impl Log,
+    offsets: Range<i64>,
+    visit: &mut dyn FnMut(&Batch) -> Result<bool>,
+) -> Result<()> {
+    let mut offset = offsets.start;
+    while offset < offsets.end {
+        match log.fetch(offset, Isolation::Uncommitted).await? {
+            Fetched::Batches { batches, next } => {
+                for batch in batches.iter().take_while(|batch| batch.header().base_offset < offsets.end) {
+                    if !visit(batch)? {
+                        return Ok(());
+                    }
+                }
+                offset = next;
+            }
+            Fetched::Deleted { start } => offset = start,
+            Fetched::Stuck(error) => return Err(error),
+        }
+    }
+    Ok(())
 }
 
 pub(super) struct ClusterLog<'a> {
@@ -48,8 +80,6 @@ pub(super) struct ClusterLog<'a> {
     /// A [portable](Admin::portable) client does not send it.
     pub(super) topic_id: Uuid,
     pub(super) partition: i32,
-    /// Whether to leave out markers and aborted batches.
-    pub(super) read_committed: bool,
     pub(super) meter: &'a Meter,
 }
 
@@ -59,10 +89,10 @@ impl Log for ClusterLog<'_> {
         Box::pin(self.leaders.call(self.topic, self.partition, attempt)).await
     }
 
-    async fn fetch(&self, offset: i64) -> Result<Fetched> {
+    async fn fetch(&self, offset: i64, isolation: Isolation) -> Result<Fetched> {
         let is_stuck = Cell::new(false);
         let attempt = async |leader| {
-            let fetched = self.try_fetch(leader, offset).await;
+            let fetched = self.try_fetch(leader, offset, isolation == Isolation::Committed).await;
             is_stuck.set(matches!(fetched, Ok(Fetched::Stuck(_))));
             match fetched? {
                 Fetched::Stuck(error) => Err(error),
@@ -86,10 +116,10 @@ impl ClusterLog<'_> {
         Ok(found.offset)
     }
 
-    async fn try_fetch(&self, leader: Target, offset: i64) -> Result<Fetched> {
-        let data = self.fetch_within_quota(leader, offset).await?;
+    async fn try_fetch(&self, leader: Target, offset: i64, read_committed: bool) -> Result<Fetched> {
+        let data = self.fetch_within_quota(leader, offset, read_committed).await?;
         let Err(error) = check_fetched(self.topic, self.partition, offset, data.error_code) else {
-            return decode(data, offset, self.read_committed).map_err(failed);
+            return decode(data, offset, read_committed).map_err(failed);
         };
         match error.code {
             Some(ErrorCode::OffsetOutOfRange) => match self.list_offset(leader, Bound::Start).await? {
@@ -102,7 +132,12 @@ impl ClusterLog<'_> {
     }
 
     /// A quota empties the whole response, so each further attempt asks for less.
-    async fn fetch_within_quota(&self, leader: Target, fetch_offset: i64) -> Result<PartitionData> {
+    async fn fetch_within_quota(
+        &self,
+        leader: Target,
+        fetch_offset: i64,
+        read_committed: bool,
+    ) -> Result<PartitionData> {
         let started = Instant::now();
         let mut max_bytes = copy::FETCH_BYTES;
         while started.elapsed() < THROTTLE_TIMEOUT {
@@ -113,7 +148,7 @@ impl ClusterLog<'_> {
                 max_wait_ms: copy::FETCH_WAIT_MS,
                 min_bytes: 1,
                 max_bytes,
-                isolation_level: self.read_committed.into(),
+                isolation_level: read_committed.into(),
                 topics: vec![FetchTopic { topic: self.topic.into(), topic_id: self.topic_id, partitions }],
                 ..Default::default()
             };

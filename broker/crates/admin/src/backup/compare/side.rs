@@ -12,7 +12,7 @@ use goatq_rpc::backup::{BackupCall, ClusterDescription, Site};
 use goatq_rpc::queue_backlog::QueueSnapshot;
 
 use super::content::Content;
-use super::log::{Bound, ClusterLog, Fetched, Log};
+use super::log::{Bound, ClusterLog, Fetched, Isolation, Log};
 use super::{CompareOptions, Items};
 use crate::backup::calls::Leaders;
 use crate::backup::cut::RestorePoint;
@@ -30,6 +30,8 @@ pub struct Side<'a> {
     pub(super) manifest: Manifest,
     /// A backup's is empty.
     pub(super) site: Site,
+    /// The topics that are not selected.
+    pub(super) excluded_topics: Vec<String>,
 }
 
 enum Source<'a> {
@@ -67,6 +69,8 @@ impl<'a> Side<'a> {
         if let Some(pattern) = selection.unmatched(manifest.user_topics().map(|topic| &*topic.description.name)) {
             return Err(not_found(format!("no topic matches {pattern}")));
         }
+        let names = manifest.user_topics().map(|topic| &topic.description.name);
+        let excluded_topics = names.filter(|name| !selection.has_topic(name)).cloned().collect();
         manifest
             .topics
             .retain(|topic| holds_offsets(&topic.description) || selection.has_topic(&topic.description.name));
@@ -78,7 +82,7 @@ impl<'a> Side<'a> {
         for values in of_topics.chain(manifest.settings.configs.iter_mut().map(|(_, values)| values)) {
             values.retain(|key, _| !is_site_key(key));
         }
-        Ok(Self { source, manifest, site: Site::default() })
+        Ok(Self { source, manifest, site: Site::default(), excluded_topics })
     }
 
     pub(super) fn is_backup(&self) -> bool {
@@ -153,12 +157,12 @@ impl<'a> Side<'a> {
             }
             Source::Cluster(admin, leaders) => {
                 let topic_id = topic.description.id;
-                let log = ClusterLog { admin, leaders, topic: name, topic_id, partition, read_committed: false, meter };
+                let log = ClusterLog { admin, leaders, topic: name, topic_id, partition, meter };
                 let mut offset = log.offset(Bound::Start).await?;
                 let end = log.offset(Bound::HighWatermark).await?;
                 let mut content = new_content(offset);
                 while offset < end {
-                    match log.fetch(offset).await? {
+                    match log.fetch(offset, Isolation::Uncommitted).await? {
                         Fetched::Batches { batches, next } => {
                             batches.iter().try_for_each(|batch| content.add(batch))?;
                             offset = next;

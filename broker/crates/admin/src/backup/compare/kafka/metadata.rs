@@ -22,7 +22,8 @@ pub(super) fn copyable_offsets(state: &State) -> Offsets {
     offsets
 }
 
-/// `first_offsets` are the [`copyable_offsets`] when the comparison began.
+/// `first_offsets` are the [`copyable_offsets`] when the comparison began. A topic with missing partitions is among the
+/// differences even if the options leave out topics, so that a mirror gets the time to add them.
 pub(super) fn compare(state: &State, first_offsets: &Offsets, options: &CompareOptions) -> Result<Comparison> {
     let names = state.source.topic_names.iter().chain(&state.copy.topic_names);
     if let Some(pattern) = options.selection.unmatched(names.map(String::as_str)) {
@@ -32,10 +33,14 @@ pub(super) fn compare(state: &State, first_offsets: &Offsets, options: &CompareO
     for (reason, item) in state.source.skipped.iter().chain(&state.copy.skipped) {
         comparison.skip(reason, item.clone());
     }
+    let has_topics = options.kinds.contains(&StateKind::Topics);
+    if !has_topics {
+        comparison.add_missing_partitions(state);
+    }
     for kind in &options.kinds {
         match kind {
             StateKind::Topics => comparison.add_topics(state),
-            StateKind::Offsets => comparison.add_offsets(state, first_offsets),
+            StateKind::Offsets => comparison.add_offsets(state, first_offsets, has_topics),
             StateKind::Acls => comparison.add_acls(state),
             _ => {}
         }
@@ -83,6 +88,18 @@ impl Comparison {
         }
     }
 
+    fn add_missing_partitions(&mut self, state: &State) {
+        for (name, source) in &state.source.topics {
+            if state.copied_partitions(name) < source.partitions {
+                let kind = StateKind::Topics.name();
+                self.differences.push(Difference { kind, item: topic_item(name), here: None, there: None });
+            }
+        }
+        for name in state.copy.topics.keys().filter(|name| !state.source.topics.contains_key(*name)) {
+            self.skip("topics that Kafka does not list", name.clone());
+        }
+    }
+
     /// Compares effective values, so a default on one side agrees with a pin on the other.
     fn add_configs(&mut self, topic: &str, source: &Topic, copy: &Topic) {
         for key in source.configs.iter().chain(&copy.configs).map(|config| &config.name).collect::<BTreeSet<_>>() {
@@ -120,12 +137,13 @@ impl Comparison {
         }
     }
 
-    fn add_offsets(&mut self, state: &State, first_offsets: &Offsets) {
+    fn add_offsets(&mut self, state: &State, first_offsets: &Offsets, has_topics: bool) {
         self.compared.insert(StateKind::Offsets.name(), 0);
         let only_in_copy = state.copy.offsets.keys().filter(|at| !state.source.offsets.contains_key(at));
         for at in state.source.offsets.keys().chain(only_in_copy) {
-            // The offsets in a topic that one side lacks are no news.
-            if !(state.source.topics.contains_key(&at.topic) && state.copy.topics.contains_key(&at.topic)) {
+            // The offsets in a topic that is reported as missing are no news.
+            let is_reported = has_topics && !state.copy.topics.contains_key(&at.topic);
+            if is_reported || !state.source.topics.contains_key(&at.topic) {
                 continue;
             }
             let item = format!("group {} in {}-{}", at.group, at.topic, at.partition);
@@ -174,7 +192,7 @@ mod tests {
                 let mut comparison = Comparison::default();
                 let first = State { scope, source: snapshot(10), copy: snapshot(offset) };
                 let first_offsets = copyable_offsets(&first);
-                comparison.add_offsets(&State { source: snapshot(20), ..first }, &first_offsets);
+                comparison.add_offsets(&State { source: snapshot(20), ..first }, &first_offsets, true);
                 assert_eq!(comparison.differences.is_empty(), agreeing.contains(&offset), "{state} {end} {offset}");
             }
         }

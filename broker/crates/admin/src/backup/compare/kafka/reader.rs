@@ -5,8 +5,9 @@ use std::ops::Range;
 
 use goatq_protocol::record::{Batch, Limits, RecordViews, memory_limit};
 
+use super::markers::Markers;
 use crate::backup::compare::content::{hash, hash_record, is_noop};
-use crate::backup::compare::log::{Bound, Fetched, Log};
+use crate::backup::compare::log::{Bound, Fetched, Isolation, Log};
 use crate::backup::failed;
 use crate::{AdminError, Result};
 
@@ -26,18 +27,38 @@ pub(super) struct View<'a, L> {
     is_registry: bool,
     pub(super) start: Cell<i64>,
     /// The last stable offset when the view was opened.
-    pub(super) end: i64,
+    pub(super) stable: i64,
     pub(super) high_watermark: i64,
+    /// `stable`, or the high watermark if the view passes open transactions.
+    pub(super) end: i64,
+    /// Those from `stable` to `end`.
+    markers: Markers,
     /// The offset that consumers cannot pass. Readers end there.
     pub(super) stuck: OnceCell<(i64, AdminError)>,
 }
 
 impl<'a, L: Log> View<'a, L> {
-    pub(super) async fn open(log: &'a L, is_registry: bool) -> Result<Self> {
+    /// With `passes_open`, the view also has the committed records behind an open transaction.
+    pub(super) async fn open(log: &'a L, is_registry: bool, passes_open: bool) -> Result<Self> {
         let start = log.offset(Bound::Start).await?.into();
-        let end = log.offset(Bound::LastStable).await?;
+        let stable = log.offset(Bound::LastStable).await?;
         let high_watermark = log.offset(Bound::HighWatermark).await?;
-        Ok(Self { log, is_registry, start, end, high_watermark, stuck: OnceCell::new() })
+        let end = if passes_open { high_watermark } else { stable };
+        let markers = Markers::read(log, stable..end).await?;
+        Ok(Self { log, is_registry, start, stable, high_watermark, end, markers, stuck: OnceCell::new() })
+    }
+
+    /// Fetches committed batches.
+    async fn fetch(&self, offset: i64) -> Result<Fetched> {
+        if !(self.stable..self.end).contains(&offset) {
+            return self.log.fetch(offset, Isolation::Committed).await;
+        }
+        let mut fetched = self.log.fetch(offset, Isolation::Uncommitted).await?;
+        if let Fetched::Batches { batches, next } = &mut fetched {
+            batches.retain(|batch| batch.header().base_offset < self.end && self.markers.is_committed(batch));
+            *next = self.end.min(*next);
+        }
+        Ok(fetched)
     }
 
     pub(super) fn read(&self, offsets: Range<i64>) -> Reader<'_, L> {
@@ -86,7 +107,7 @@ impl<L: Log> Reader<'_, L> {
         self.records = None;
         // The first batch may begin earlier.
         self.wanted.start = self.next_fetch;
-        match self.view.log.fetch(self.next_fetch).await? {
+        match self.view.fetch(self.next_fetch).await? {
             Fetched::Batches { batches, next } => {
                 self.batches = batches.into_iter();
                 self.next_fetch = next;

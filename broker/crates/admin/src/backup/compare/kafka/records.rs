@@ -1,4 +1,5 @@
-//! Reads both logs of a partition side by side, up to the lower of their last stable offsets.
+//! Reads both logs of a partition side by side, up to the lower of their ends. While a mirror follows, a log ends at
+//! its last stable offset. Otherwise nothing will copy the records behind an open transaction, so they count too.
 //!
 //! In a compacted log, a record that differs only makes its key a *suspect*. A later record of that key clears it, if
 //! both logs have that record or if it lies beyond the compared offsets. A second reading finds the last values of the
@@ -10,9 +11,11 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Pair;
+use super::cleanup::Cleanup;
+use super::findings::{Findings, Tally};
 use super::reader::{Entry, View};
-use crate::backup::compare::log::{Bound, Log};
-use crate::{Result, count};
+use crate::Result;
+use crate::backup::compare::log::{Bound, Fetched, Isolation, Log};
 
 /// The most suspects of one partition at a time. Each takes about 100 bytes. Further ones take further readings.
 pub(super) const MAX_KEYS: usize = 1_000_000;
@@ -21,16 +24,20 @@ const MAX_CATCH_UPS: usize = 8;
 
 const RETENTION: &str = "records that one side has deleted from the start of its log";
 const REWRITTEN: &str = "keys that were written again after the compared offsets";
+const KEYLESS: &str = "records without a key, which compaction removes";
 const OPEN_TRANSACTION: &str = "records behind an open transaction";
 const UNSERVED: &str = "offsets at which Kafka returns nothing";
 
 pub(super) struct Rules<'a> {
-    pub(super) is_compacted: bool,
+    pub(super) source_compacts: bool,
+    /// The copy's.
+    pub(super) cleanup: Cleanup,
     pub(super) is_registry: bool,
     /// Whether a mirror is copying the partition.
     pub(super) is_following: bool,
-    /// Whether the copy's retention may have deleted a record with this timestamp.
-    pub(super) may_expire: &'a dyn Fn(i64) -> bool,
+    /// The source's last stable offset at a time whose records the mirror has copied since.
+    pub(super) awaited_stable: i64,
+    pub(super) now_ms: &'a dyn Fn() -> i64,
     pub(super) max_keys: usize,
     /// Takes the share of the offsets that a reading has passed.
     pub(super) progress: &'a dyn Fn(f64),
@@ -43,47 +50,6 @@ pub(super) struct Outcome {
     pub(super) skipped: BTreeSet<&'static str>,
     /// The offsets that the mirror has yet to copy.
     pub(super) lag: i64,
-}
-
-/// Counts records, and keeps their lowest and highest offset.
-#[derive(Default)]
-struct Tally {
-    records: u64,
-    first: i64,
-    last: i64,
-}
-
-impl Tally {
-    fn add(&mut self, offset: i64) {
-        self.first = if self.records == 0 { offset } else { self.first.min(offset) };
-        self.last = self.last.max(offset);
-        self.records += 1;
-    }
-
-    fn text(&self, noun: &str) -> Option<String> {
-        match self.records {
-            0 => None,
-            1 => Some(format!("1 {noun} at offset {}", self.first)),
-            records => Some(format!("{} at offsets {} to {}", count(records, noun), self.first, self.last)),
-        }
-    }
-}
-
-#[derive(Default)]
-struct Findings {
-    only: Pair<Tally>,
-    changed: Pair<Tally>,
-    /// The source's records before the copy's start.
-    deleted: Tally,
-    skipped: BTreeSet<&'static str>,
-}
-
-impl Findings {
-    fn add(&mut self, source: Option<i64>, copy: Option<i64>) {
-        let tallies = if source.is_some() && copy.is_some() { &mut self.changed } else { &mut self.only };
-        source.into_iter().for_each(|offset| tallies.source.add(offset));
-        copy.into_iter().for_each(|offset| tallies.copy.add(offset));
-    }
 }
 
 /// A key's last record in one log. The default stands for none.
@@ -106,8 +72,15 @@ impl Last {
     }
 }
 
+#[derive(Default)]
+struct Suspect {
+    last: Pair<Last>,
+    /// Whether it is the copy that lacks the key's latest value.
+    is_lacking: bool,
+}
+
 /// By the hash of the key.
-type Suspects = BTreeMap<u128, Pair<Last>>;
+type Suspects = BTreeMap<u128, Suspect>;
 
 struct Partition<'a, L> {
     source: View<'a, L>,
@@ -117,19 +90,58 @@ struct Partition<'a, L> {
 }
 
 pub(super) async fn compare<L: Log>(logs: Pair<&L>, rules: &Rules<'_>) -> Result<Outcome> {
-    let source = View::open(logs.source, rules.is_registry).await?;
-    let copy = View::open(logs.copy, rules.is_registry).await?;
+    let source = View::open(logs.source, rules.is_registry, !rules.is_following).await?;
+    let copy = View::open(logs.copy, rules.is_registry, !rules.is_following).await?;
     let partition = Partition { end: source.end.min(copy.end), source, copy, rules };
     let mut findings = Findings::default();
-    if rules.is_compacted {
+    if rules.source_compacts || rules.cleanup.compacts {
         let mut next_key = Some(0);
         while let Some(first_key) = next_key {
             next_key = partition.compare_keys(first_key, &mut findings).await?;
         }
     } else {
-        partition.compare_all(&mut findings).await?;
+        partition.merge(&mut |entry, found| partition.compare_record(entry, found, &mut findings)).await?;
     }
     partition.conclude(findings).await
+}
+
+/// A partition that the copy lacks counts as empty.
+pub(super) async fn without_copy<L: Log>(log: &L, rules: &Rules<'_>) -> Result<Outcome> {
+    let source = View::open(log, rules.is_registry, true).await?;
+    let mut outcome = Outcome::default();
+    if let Some(text) = count_from(&source, 0).await?.text("record") {
+        outcome.differences.push(Pair { source: Some(text), copy: None });
+    }
+    check_served(&source, rules, &mut outcome).await?;
+    Ok(outcome)
+}
+
+async fn count_from<L: Log>(view: &View<'_, L>, offset: i64) -> Result<Tally> {
+    let mut tally = Tally::default();
+    let mut reader = view.read(offset..view.end);
+    while let Some(entry) = reader.next().await? {
+        tally.add(entry.offset);
+    }
+    Ok(tally)
+}
+
+/// Fails if the source has withheld records. A cleaner can leave no batch between the last record and the end offset,
+/// but a broker also returns nothing while its object store is slow.
+async fn check_served<L: Log>(source: &View<'_, L>, rules: &Rules<'_>, outcome: &mut Outcome) -> Result<()> {
+    let Some((offset, error)) = source.stuck.get() else { return Ok(()) };
+    let mut is_empty = rules.source_compacts && error.code.is_none();
+    if is_empty && *offset < source.end - 1 {
+        is_empty = match source.log.fetch(source.end - 1, Isolation::Uncommitted).await? {
+            Fetched::Batches { batches, .. } => batches.iter().all(|batch| batch.header().base_offset >= source.end),
+            Fetched::Deleted { .. } => true,
+            Fetched::Stuck(error) => error.code.is_none(),
+        };
+    }
+    if !is_empty {
+        return Err(error.clone().about("Kafka"));
+    }
+    outcome.skipped.insert(UNSERVED);
+    Ok(())
 }
 
 impl<L: Log> Partition<'_, L> {
@@ -154,26 +166,48 @@ impl<L: Log> Partition<'_, L> {
         Ok(())
     }
 
-    /// Whatever the source has deleted is no loss. What the copy has deleted must have expired.
+    /// Whatever the source has deleted is no loss, nor is what the copy has deleted after it had expired.
     fn is_retention(&self, entry: Entry, found: Pair<Option<Entry>>) -> bool {
+        let has_expired = || self.rules.cleanup.has_expired(entry.timestamp, (self.rules.now_ms)());
         match found {
             Pair { source: None, .. } => entry.offset < self.source.start.get(),
-            Pair { copy: None, .. } => entry.offset < self.copy.start.get() && (self.rules.may_expire)(entry.timestamp),
+            Pair { copy: None, .. } => entry.offset < self.copy.start.get() && has_expired(),
             _ => false,
         }
     }
 
-    async fn compare_all(&self, findings: &mut Findings) -> Result<()> {
-        self.merge(&mut |entry, found| {
-            if self.is_retention(entry, found) {
-                findings.skipped.insert(RETENTION);
-            } else if found.copy.is_none() && entry.offset < self.copy.start.get() {
-                findings.deleted.add(entry.offset);
-            } else if found.source != found.copy {
-                findings.add(found.source.map(|it| it.offset), found.copy.map(|it| it.offset));
+    /// Returns whether a cleaner can explain what the logs have at an offset. It never raises a log's start, but
+    /// retention may follow it.
+    fn may_be_compaction(&self, entry: Entry, found: Pair<Option<Entry>>) -> bool {
+        let cleanup = &self.rules.cleanup;
+        match found {
+            Pair { source: None, .. } => true,
+            Pair { copy: None, .. } => {
+                cleanup.may_compact(entry.timestamp, (self.rules.now_ms)())
+                    && (entry.offset >= self.copy.start.get() || (cleanup.deletes && entry.key.is_some()))
             }
-        })
-        .await
+            _ => entry.key.is_some(),
+        }
+    }
+
+    /// Returns the source's record. A tombstone that the copy lacks too early counts as a value, because a consumer
+    /// that has read the key's earlier value still needs it.
+    fn in_source(&self, found: Pair<Option<Entry>>) -> Option<Entry> {
+        let mut entry = found.source?;
+        if entry.is_tombstone && found.copy.is_none() {
+            entry.is_tombstone = self.rules.cleanup.may_drop_tombstone(entry.timestamp, (self.rules.now_ms)());
+        }
+        Some(entry)
+    }
+
+    fn compare_record(&self, entry: Entry, found: Pair<Option<Entry>>, findings: &mut Findings) {
+        if self.is_retention(entry, found) {
+            findings.skipped.insert(RETENTION);
+        } else if found.copy.is_none() && entry.offset < self.copy.start.get() {
+            findings.deleted.add(entry.offset);
+        } else if found.source != found.copy {
+            findings.records.add(found.source.map(|it| it.offset), found.copy.map(|it| it.offset));
+        }
     }
 
     /// Compares the keys from the hash `first_key` on, as far as their suspects fit. Returns the first that is left.
@@ -181,22 +215,32 @@ impl<L: Log> Partition<'_, L> {
         let mut suspects = Suspects::new();
         let mut next_key = None;
         self.merge(&mut |entry, found| {
-            // Cleaners drop records without a key.
-            let is_wanted = |key: &u128| *key >= first_key && next_key.is_none_or(|next| *key < next);
-            let Some(key) = entry.key.filter(is_wanted) else { return };
-            let is_retention = self.is_retention(entry, found);
-            if is_retention || found.source == found.copy {
-                findings.skipped.extend(is_retention.then_some(RETENTION));
-                suspects.remove(&key);
+            if found.source == found.copy || self.is_retention(entry, found) || !self.may_be_compaction(entry, found) {
+                // Only the first reading counts these.
+                if first_key == 0 {
+                    self.compare_record(entry, found, findings);
+                }
+                if let Some(key) = entry.key {
+                    suspects.remove(&key);
+                }
+                return;
+            }
+            let Some(key) = entry.key else {
+                findings.skipped.insert(KEYLESS);
+                return;
+            };
+            if key < first_key || next_key.is_some_and(|next| key >= next) {
                 return;
             }
             if found.copy.is_some_and(|copy| copy.key != entry.key) {
-                return findings.add(Some(entry.offset), Some(entry.offset));
+                return findings.last_values.add(Some(entry.offset), Some(entry.offset));
             }
             // Values wait for the second reading. A cleaner may remove a tombstone before that reading reaches it.
-            let last = suspects.entry(key).or_default();
-            last.source.update(found.source.filter(|it| it.is_tombstone));
-            last.copy.update(found.copy.filter(|it| it.is_tombstone));
+            let source = self.in_source(found);
+            let suspect = suspects.entry(key).or_default();
+            suspect.is_lacking = source.is_some_and(|it| !it.is_tombstone);
+            suspect.last.source.update(source.filter(|it| it.is_tombstone));
+            suspect.last.copy.update(found.copy.filter(|it| it.is_tombstone));
             if suspects.len() > self.rules.max_keys {
                 next_key = suspects.pop_last().map(|(key, _)| key);
             }
@@ -208,29 +252,44 @@ impl<L: Log> Partition<'_, L> {
         self.clear_rewritten(&mut suspects, findings).await?;
         if !suspects.is_empty() {
             self.find_last_values(&mut suspects).await?;
-            suspects.retain(|_, last| last.source.value != last.copy.value);
             self.clear_rewritten(&mut suspects, findings).await?;
         }
-        suspects.values().for_each(|last| findings.add(last.source.value_offset(), last.copy.value_offset()));
+        for Suspect { last, .. } in suspects.values() {
+            match [last.source, last.copy].map(Last::value_offset) {
+                [Some(offset), None] if offset < self.copy.start.get() => findings.deleted.add(offset),
+                [source, copy] => findings.last_values.add(source, copy),
+            }
+        }
         Ok(next_key)
     }
 
+    /// Keeps the suspects whose last values differ.
     async fn find_last_values(&self, suspects: &mut Suspects) -> Result<()> {
         self.merge(&mut |entry, found| {
-            let Some(last) = entry.key.and_then(|key| suspects.get_mut(&key)) else { return };
+            let Some(Suspect { last, .. }) = entry.key.and_then(|key| suspects.get_mut(&key)) else { return };
             if self.is_retention(entry, found) {
                 *last = Pair::default();
             } else {
-                last.source.update(found.source);
+                last.source.update(self.in_source(found));
                 last.copy.update(found.copy);
             }
         })
-        .await
+        .await?;
+        suspects.retain(|_, Suspect { last, is_lacking }| {
+            *is_lacking = last.source.value_offset().is_some_and(|offset| offset >= last.copy.offset);
+            last.source.value != last.copy.value
+        });
+        Ok(())
     }
 
     /// Clears the keys that have a record beyond the compared offsets, since a cleaner may remove their earlier ones.
+    /// The copy's cleaner knows only the records that the copy has got.
     async fn clear_rewritten(&self, suspects: &mut Suspects, findings: &mut Findings) -> Result<()> {
-        for view in [&self.source, &self.copy] {
+        if suspects.is_empty() {
+            return Ok(());
+        }
+        let copied = self.copy.log.offset(Bound::LastStable).await?;
+        for (view, known_to_copy) in [(&self.source, copied), (&self.copy, i64::MAX)] {
             let mut from = self.end;
             for _ in 0..MAX_CATCH_UPS {
                 let end = if suspects.is_empty() { from } else { view.log.offset(Bound::LastStable).await? };
@@ -241,7 +300,10 @@ impl<L: Log> Partition<'_, L> {
                 while !suspects.is_empty()
                     && let Some(entry) = reader.next().await?
                 {
-                    if entry.key.and_then(|key| suspects.remove(&key)).is_some() {
+                    if let Some(key) = entry.key
+                        && suspects.get(&key).is_some_and(|it| !it.is_lacking || entry.offset < known_to_copy)
+                    {
+                        suspects.remove(&key);
                         findings.skipped.insert(REWRITTEN);
                     }
                 }
@@ -249,6 +311,29 @@ impl<L: Log> Partition<'_, L> {
             }
         }
         Ok(())
+    }
+
+    /// Returns whether retention explains that the copy starts after `offset`, whose record has not expired.
+    async fn is_due(&self, offset: i64) -> Result<bool> {
+        let Self { source, copy, .. } = self;
+        // A mirror repeats the source's deletions, also of records that were read a moment ago.
+        if offset < source.log.offset(Bound::Start).await? {
+            return Ok(true);
+        }
+        let Some(mut tail) = self.rules.cleanup.tail_after(offset) else { return Ok(false) };
+        let served = |view: &View<'_, L>, end: i64| view.stuck.get().map_or(end, |(stuck, _)| end.min(*stuck));
+        // Retention by time may have deleted the beginning of the tail.
+        tail.read(source.log, offset..served(source, source.end.min(copy.start.get()))).await?;
+        let mut from = copy.start.get();
+        for _ in 0..MAX_CATCH_UPS {
+            let end = served(copy, copy.log.offset(Bound::HighWatermark).await?);
+            if tail.reaches_limit() || end <= from {
+                break;
+            }
+            tail.read(copy.log, from..end).await?;
+            from = end;
+        }
+        Ok(tail.reaches_limit())
     }
 
     /// Describes where the copy's consumers stick, unless the source's get no further.
@@ -261,61 +346,50 @@ impl<L: Log> Partition<'_, L> {
     /// Accounts for the offsets that only one log has.
     async fn compare_ends(&self, outcome: &mut Outcome) -> Result<()> {
         let Self { source, copy, .. } = self;
-        // A copy that has all of the source's markers must have ended the same transactions.
-        if copy.end < source.end && copy.log.offset(Bound::HighWatermark).await? >= source.high_watermark {
+        if copy.stable < source.stable {
+            // A copy that has the source's markers must have ended the same transactions.
+            let has_markers = copy.log.offset(Bound::HighWatermark).await? >= source.high_watermark;
             let stable = copy.log.offset(Bound::LastStable).await?;
-            if stable < source.end {
+            let due = if has_markers { source.stable } else { self.rules.awaited_stable };
+            if stable < due {
                 let text = format!("consumers stick at offset {stable}: a transaction is open");
                 outcome.differences.push(Pair { source: None, copy: Some(text) });
                 return Ok(());
             }
         }
         // Without the second look, any new record would pass for an open transaction.
-        if source.end < source.high_watermark && source.log.offset(Bound::LastStable).await? < source.high_watermark {
+        if source.stable < source.high_watermark && source.log.offset(Bound::LastStable).await? < source.high_watermark
+        {
             outcome.skipped.insert(OPEN_TRANSACTION);
         }
         if self.rules.is_following {
             outcome.lag = source.end.saturating_sub(self.end);
             return Ok(());
         }
-        let later = async |view: &View<'_, L>, from| {
-            let mut tally = Tally::default();
-            let mut reader = view.read(from..view.end);
-            while let Some(entry) = reader.next().await? {
-                tally.add(entry.offset);
-            }
-            Result::<_>::Ok(tally.text("later record"))
-        };
-        let found = Pair { source: later(source, self.end).await?, copy: later(copy, source.high_watermark).await? };
-        outcome.differences.push(found);
+        outcome.differences.push(Pair {
+            source: count_from(source, self.end).await?.text("later record"),
+            copy: count_from(copy, self.end).await?.text("later record"),
+        });
         Ok(())
     }
 
     async fn conclude(&self, findings: Findings) -> Result<Outcome> {
-        let Findings { only, changed, deleted, skipped } = findings;
-        let noun = if self.rules.is_compacted { "last value" } else { "record" };
+        let Findings { records, last_values, deleted, skipped } = findings;
         let mut outcome = Outcome { skipped, ..Outcome::default() };
-        outcome.differences.extend([
-            Pair { source: only.source.text(noun), copy: None },
-            Pair { source: None, copy: only.copy.text(noun) },
-            Pair { source: changed.source.text(noun), copy: changed.copy.text(&format!("different {noun}")) },
-        ]);
-        // A mirror repeats the source's deletions, also of records that were read a moment ago.
-        if deleted.records > 0 && deleted.last >= self.source.log.offset(Bound::Start).await? {
-            let start = format!("the log starts at offset {}", self.copy.start.get());
-            outcome.differences.push(Pair { source: deleted.text(noun), copy: Some(start) });
-        } else if deleted.records > 0 {
-            outcome.skipped.insert(RETENTION);
+        outcome.differences.extend(records.texts("record"));
+        outcome.differences.extend(last_values.texts("last value"));
+        if let Some(last) = deleted.last() {
+            if self.is_due(last).await? {
+                outcome.skipped.insert(RETENTION);
+            } else {
+                let start = format!("the log starts at offset {}", self.copy.start.get());
+                outcome.differences.push(Pair { source: deleted.text("record"), copy: Some(start) });
+            }
         }
         self.compare_ends(&mut outcome).await?;
         outcome.differences.push(Pair { source: None, copy: self.stuck_copy() });
         outcome.differences.retain(|found| found.source.is_some() || found.copy.is_some());
-        match self.source.stuck.get() {
-            Some((_, error)) if error.code.is_some() => return Err(error.clone().about("Kafka")),
-            // A cleaner can leave no batch between the last record and the end offset.
-            Some(_) => _ = outcome.skipped.insert(UNSERVED),
-            None => {}
-        }
+        check_served(&self.source, self.rules, &mut outcome).await?;
         Ok(outcome)
     }
 }

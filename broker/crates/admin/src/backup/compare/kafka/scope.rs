@@ -7,7 +7,7 @@ use goatq_controller::image::{Acl, PatternType, ResourceType};
 use goatq_rpc::mirror::{MirrorSelection, MirrorState, MirrorStatus};
 use goatq_runtime::re2::{Alphabet, Pattern};
 
-use crate::backup::failed;
+use crate::backup::{Selection, failed};
 use crate::{Admin, Result};
 
 struct Mirror {
@@ -41,6 +41,8 @@ pub(super) struct Scope {
     mirrors: Vec<Mirror>,
     /// The mirrors' topics, with the high watermark of each partition that follows the source.
     topics: BTreeMap<String, BTreeMap<i32, i64>>,
+    /// How many partitions of each topic the mirrors have reported.
+    reported: BTreeMap<String, usize>,
     /// Whether a partition is about to follow the source again, as after a leader change.
     pub(super) is_recovering: bool,
     pub(super) problems: Vec<String>,
@@ -68,6 +70,7 @@ impl Scope {
             is_running: status.state != MirrorState::Promoted,
         });
         for partition in status.partitions {
+            *self.reported.entry(partition.topic.to_string()).or_default() += 1;
             let ends = self.topics.entry(partition.topic.to_string()).or_default();
             match partition.state {
                 MirrorState::Mirroring => _ = ends.insert(partition.partition, partition.end_offset),
@@ -86,8 +89,15 @@ impl Scope {
         self.mirrors.iter().any(|mirror| mirror.is_running)
     }
 
-    pub(super) fn has_topic(&self, name: &str) -> bool {
-        self.topics.contains_key(name) || self.any(|mirror| mirror.has_topic(name))
+    /// `--topics` overrides the mirrors' patterns.
+    pub(super) fn includes(&self, topic: &str, selection: &Selection) -> bool {
+        !selection.topics.is_empty() || self.topics.contains_key(topic) || self.any(|mirror| mirror.has_topic(topic))
+    }
+
+    /// Returns whether a running mirror has yet to report some of a topic's first `partitions`.
+    pub(super) fn is_adding(&self, topic: &str, partitions: usize) -> bool {
+        self.reported.get(topic).copied().unwrap_or(0) < partitions
+            && self.mirrors.iter().any(|mirror| mirror.is_running && mirror.has_topic(topic))
     }
 
     /// Returns whether a topic of the copy is known not to come from the source.

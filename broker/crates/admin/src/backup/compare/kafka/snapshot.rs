@@ -13,7 +13,7 @@ use goatq_rpc::inventory::StateKind;
 use super::scope::Scope;
 use crate::acls::{AclFilter, Permission};
 use crate::backup::calls::maybe_stale;
-use crate::backup::compare::CompareOptions;
+use crate::backup::compare::{CompareOptions, EXCLUDED_TOPICS};
 use crate::configs::{ConfigEntry, MAX_TOPICS_PER_REQUEST, Resource, describe_request, entries, value_of};
 use crate::groups::GroupListing;
 use crate::{Admin, Result, Target, check};
@@ -42,13 +42,6 @@ impl Topic {
 
     pub(super) fn has_policy(&self, policy: &str) -> bool {
         value_of::<String>(&self.configs, "cleanup.policy").is_some_and(|all| all.to_lowercase().contains(policy))
-    }
-
-    /// Returns whether retention may delete a record of this age.
-    pub(super) fn may_expire(&self, age_ms: i64) -> bool {
-        let limit = |key| value_of::<i64>(&self.configs, key).filter(|limit| *limit >= 0);
-        self.has_policy("delete")
-            && (limit("retention.bytes").is_some() || limit("retention.ms").is_some_and(|limit| age_ms >= limit))
     }
 }
 
@@ -86,14 +79,13 @@ impl Snapshot {
     async fn read_topics(&mut self, admin: &Admin, scope: &Scope, options: &CompareOptions) -> Result<()> {
         for topic in admin.topics(None).await? {
             let name = topic.name;
-            if topic.internal || InternalTopic::from_name(&name).is_some() || name == "__remote_log_metadata" {
+            if topic.internal || is_internal(&name) {
                 continue;
             }
             self.topic_names.push(name.clone());
             if !options.selection.has_topic(&name) {
-                continue;
-            }
-            if scope.has_topic(&name) || !options.selection.topics.is_empty() {
+                self.skipped.push((EXCLUDED_TOPICS, name));
+            } else if scope.includes(&name, &options.selection) {
                 self.topics.insert(name, Topic { partitions: topic.partitions.len(), configs: Vec::new() });
             } else {
                 self.skipped.push(("topics outside the mirror", name));
@@ -155,6 +147,10 @@ impl Snapshot {
         }
         Ok(())
     }
+}
+
+pub(super) fn is_internal(topic: &str) -> bool {
+    InternalTopic::from_name(topic).is_some() || topic == "__remote_log_metadata"
 }
 
 async fn offsets_of(admin: &Admin, group: &GroupListing) -> Result<Offsets> {
