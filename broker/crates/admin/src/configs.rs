@@ -10,6 +10,7 @@ use goatq_protocol::message::incremental_alter_configs::{AlterConfigsResource, A
 use goatq_protocol::message::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
 use serde::Serialize;
 
+use super::error::on_topic;
 use super::{Admin, Result, Target, check, single};
 
 pub(crate) const MAX_TOPICS_PER_REQUEST: usize = 500;
@@ -77,7 +78,7 @@ pub(crate) fn describe_request(resources: &[Resource], keys: &[&str]) -> Describ
 }
 
 pub(crate) fn entries(result: &DescribeConfigsResult) -> Result<Vec<ConfigEntry>> {
-    check(result.error_code, result.error_message.as_deref())?;
+    check(result.error_code, result.error_message.as_deref()).map_err(on_topic("DescribeConfigs"))?;
     let entries = result.configs.iter().map(|config| ConfigEntry {
         name: config.name.to_string(),
         value: config.value.as_deref().map(str::to_owned),

@@ -8,6 +8,7 @@ use serde::{Serialize, Serializer};
 pub type Result<T, E = AdminError> = std::result::Result<T, E>;
 
 const CLUSTER_DENIAL: &str = "permission denied; this user needs an ACL on the cluster";
+const TOPIC_DENIAL: &str = "permission denied; this user needs an ACL on the topic";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -58,6 +59,22 @@ impl AdminError {
         self
     }
 
+    /// Like [`Self::needing`], for a denial on a topic.
+    fn needing_on_topic(mut self, operation: &str) -> Self {
+        if self.message.ends_with(TOPIC_DENIAL) {
+            self.message = format!("{} that allows {operation}", self.message);
+        }
+        self
+    }
+
+    /// Adds the operation that follows a denied look at a topic, so that the user does not ask for Describe alone.
+    pub fn also_needing(mut self, operation: &str) -> Self {
+        if self.code == Some(ErrorCode::TopicAuthorizationFailed) && self.message.ends_with("that allows Describe") {
+            self.message = format!("{} and {operation}", self.message);
+        }
+        self
+    }
+
     /// Like [`Self::needing`], with the operation that Kafka requires for an API.
     pub(crate) fn in_api(self, api: ApiKey) -> Self {
         match api {
@@ -77,7 +94,12 @@ impl AdminError {
             | ApiKey::UnregisterBroker
             | ApiKey::UpdateFeatures => self.needing("Alter"),
             ApiKey::DescribeClientQuotas | ApiKey::DescribeConfigs => self.needing("DescribeConfigs"),
-            ApiKey::AlterClientQuotas | ApiKey::IncrementalAlterConfigs => self.needing("AlterConfigs"),
+            ApiKey::AlterClientQuotas | ApiKey::IncrementalAlterConfigs => {
+                self.needing("AlterConfigs").needing_on_topic("AlterConfigs")
+            }
+            ApiKey::CreateTopics => self.needing_on_topic("Create"),
+            ApiKey::CreatePartitions => self.needing_on_topic("Alter"),
+            ApiKey::DeleteTopics => self.needing_on_topic("Delete"),
             _ => self,
         }
     }
@@ -106,7 +128,7 @@ impl From<ErrorCode> for AdminError {
         use ErrorCode as Code;
         use ErrorKind::{AlreadyExists, Conflict, Denied, Failed, Invalid, NotFound};
         let (kind, message) = match code {
-            Code::TopicAuthorizationFailed => (Denied, "permission denied; this user needs an ACL on the topic"),
+            Code::TopicAuthorizationFailed => (Denied, TOPIC_DENIAL),
             Code::GroupAuthorizationFailed => (Denied, "permission denied; this user needs an ACL on the group"),
             Code::ClusterAuthorizationFailed => (Denied, CLUSTER_DENIAL),
             Code::TransactionalIdAuthorizationFailed => (Denied, "permission denied on the transactional id"),
@@ -165,6 +187,11 @@ pub fn check(code: i16, message: Option<&str>) -> Result<()> {
     Err(error)
 }
 
+/// Returns a function that names the operation in a denial on a topic. Kafka's responses have only the error code.
+pub(crate) fn on_topic(operation: &'static str) -> impl Fn(AdminError) -> AdminError {
+    move |error| error.needing_on_topic(operation)
+}
+
 /// Checks a result for a partition that is in the metadata. A broker that does not know the partition is only behind.
 pub(crate) fn check_partition(topic: &str, partition: i32, code: i16, message: Option<&str>) -> Result<()> {
     check(code, message).map_err(|mut error| {
@@ -184,7 +211,7 @@ pub(crate) fn check_fetched(topic: &str, partition: i32, offset: i64, code: i16)
                  cause and the remedy"
             );
         }
-        error
+        error.needing_on_topic("Read")
     })
 }
 

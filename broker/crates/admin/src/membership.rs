@@ -12,7 +12,7 @@ use goatq_protocol::{ErrorCode, Uuid};
 use tokio::time::{Instant, timeout};
 
 use crate::client::PROBE_TIMEOUT;
-use crate::error::check_partition;
+use crate::error::{check_partition, on_topic};
 use crate::groups::GroupType;
 use crate::reset::{OffsetChange, commit_request};
 use crate::{Admin, AdminError, ErrorKind, Result, check, single};
@@ -107,7 +107,7 @@ impl Membership {
         let request = ConsumerGroupDescribeRequest { group_ids: vec![self.group.clone()], ..Default::default() };
         let describe = || async {
             let group = single(admin.send(admin.coordinator(&self.group).await?, &request, 0).await?.groups)?;
-            check(group.error_code, group.error_message.as_deref()).map(|()| group)
+            check(group.error_code, group.error_message.as_deref()).map_err(on_topic("Describe")).map(|()| group)
         };
         let group =
             admin.retrying(describe).await.map_err(|error| error.about(format_args!("group {}", self.group)))?;
@@ -139,7 +139,7 @@ impl Membership {
             let request =
                 ShareGroupHeartbeatRequest { group_id, member_id, member_epoch, rack_id: None, subscribed_topic_names };
             let response = admin.send(coordinator, &request, 1).await?;
-            check(response.error_code, response.error_message.as_deref())?;
+            check(response.error_code, response.error_message.as_deref()).map_err(on_topic("Describe"))?;
             let (epoch, interval_ms) = (response.member_epoch, response.heartbeat_interval_ms);
             return Ok(Heartbeat { epoch, interval_ms, assignment: response.assignment });
         }
@@ -157,7 +157,7 @@ impl Membership {
             ..Default::default()
         };
         let response = admin.send(coordinator, &request, 1).await?;
-        check(response.error_code, response.error_message.as_deref())?;
+        check(response.error_code, response.error_message.as_deref()).map_err(on_topic("Describe"))?;
         let (epoch, interval_ms) = (response.member_epoch, response.heartbeat_interval_ms);
         Ok(Heartbeat { epoch, interval_ms, assignment: response.assignment })
     }
@@ -185,7 +185,9 @@ impl Membership {
         let commit = || async {
             let response = admin.send(admin.coordinator(&self.group).await?, &request, 9).await?;
             let mut results = response.topics.iter().flat_map(|topic| &topic.partitions);
-            results.try_for_each(|result| check_partition(topic, result.partition_index, result.error_code, None))
+            results
+                .try_for_each(|result| check_partition(topic, result.partition_index, result.error_code, None))
+                .map_err(on_topic("Read"))
         };
         match admin.retrying(commit).await {
             Err(error) if is_fenced(&error) => {

@@ -8,7 +8,7 @@ use goatq_protocol::message::list_offsets::{
 };
 use serde::Deserialize;
 
-use super::error::{check_partition, no_leader};
+use super::error::{check_partition, no_leader, on_topic};
 use super::topics::{Topic, by_leader};
 use super::{Admin, AdminError, Result, known};
 
@@ -72,7 +72,9 @@ impl Admin {
             for topic in response.topics {
                 let found = offsets.found.entry(topic.name.to_string()).or_default();
                 for result in topic.partitions {
-                    match check_partition(&topic.name, result.partition_index, result.error_code, None) {
+                    match check_partition(&topic.name, result.partition_index, result.error_code, None)
+                        .map_err(on_topic("Describe"))
+                    {
                         Ok(()) => _ = found.insert(result.partition_index, result.offset),
                         Err(error) => offsets.error = Some(error),
                     }

@@ -12,7 +12,7 @@ use goatq_protocol::message::{InitProducerIdRequest, ProduceRequest};
 use goatq_protocol::record::{self, BatchBuilder, BatchOptions, BuildError, Compression, RecordHeader, add_sequence};
 use serde::Serialize;
 
-use super::error::check_partition;
+use super::error::{check_partition, on_topic};
 use super::schemas::codec::Part;
 use super::topics::Topic;
 use super::{Admin, AdminError, ErrorKind, Result, TIMEOUT_MS, Target, check, single};
@@ -93,16 +93,29 @@ fn message_id(record: &NewRecord) -> Option<&Bytes> {
     record.headers.iter().rfind(|(name, _)| name == MESSAGE_ID)?.1.as_ref()
 }
 
+fn denial(topic: &str, operation: &'static str) -> AdminError {
+    on_topic(operation)(ErrorCode::TopicAuthorizationFailed.into()).about(format_args!("topic {topic}"))
+}
+
 impl Admin {
     /// Creates a producer. With `auto_create`, the broker creates a missing topic if its configuration allows that.
     pub async fn producer(&self, topic: &str, auto_create: bool) -> Result<Producer<'_>> {
         let names = [topic.to_owned()];
-        let topic = self.retrying(|| async { single(self.metadata(Some(&names), auto_create).await?)? }).await?;
+        let topic = match self.retrying(|| async { single(self.metadata(Some(&names), auto_create).await?)? }).await {
+            Err(error) if error.code == Some(ErrorCode::TopicAuthorizationFailed) => {
+                // Only a user who may describe the topic learns that it is missing.
+                if auto_create && self.topic(topic).await.is_err_and(|error| error.kind == ErrorKind::NotFound) {
+                    return Err(denial(topic, "Create"));
+                }
+                return Err(error.also_needing("Write"));
+            }
+            topic => topic?,
+        };
         let request = InitProducerIdRequest { transactional_id: None, ..Default::default() };
         let assigned = self.call(Target::Any, &request, 4, |response| {
             // The broker refuses a producer id to a user who may write to no topic.
             if response.error_code == ErrorCode::ClusterAuthorizationFailed.code() {
-                return Err(ErrorCode::TopicAuthorizationFailed.into());
+                return Err(denial(&topic.name, "Write"));
             }
             check(response.error_code, None).map(|()| (response.producer_id, response.producer_epoch))
         });
@@ -262,7 +275,8 @@ impl Producer<'_> {
                 blamed.and_then(|error| queue.indexes.get(usize::try_from(error.batch_index).ok()?).copied());
         }
         let reason = blamed.and_then(|error| error.batch_index_error_message.as_deref());
-        check_partition(&self.topic.name, result.index, result.error_code, reason.or(result.error_message.as_deref()))?;
+        check_partition(&self.topic.name, result.index, result.error_code, reason.or(result.error_message.as_deref()))
+            .map_err(on_topic("Write"))?;
         for (index, delta) in queue.indexes.drain(..queue.batch_length).zip(0..) {
             produced[index] = Produced { partition: result.index, offset: result.base_offset.saturating_add(delta) };
         }

@@ -8,7 +8,7 @@ use goatq_protocol::message::offset_commit::{OffsetCommitRequestPartition, Offse
 use goatq_protocol::message::{AlterShareGroupOffsetsRequest, OffsetCommitRequest};
 use serde::{Deserialize, Serialize};
 
-use super::error::check_partition;
+use super::error::{check_partition, on_topic};
 use super::groups::GroupType;
 use super::offsets::{Located, Position};
 use super::{Admin, AdminError, ErrorKind, Result, check};
@@ -164,13 +164,15 @@ impl Admin {
                     for topic in response.responses {
                         for result in topic.partitions {
                             let message = result.error_message.as_deref();
-                            check_partition(&topic.topic_name, result.partition_index, result.error_code, message)?;
+                            check_partition(&topic.topic_name, result.partition_index, result.error_code, message)
+                                .map_err(on_topic("Read"))?;
                         }
                     }
                 } else {
                     for topic in self.send(coordinator, &commit_request(&plan.group, &plan.changes), 9).await?.topics {
                         for result in topic.partitions {
-                            check_partition(&topic.name, result.partition_index, result.error_code, None)?;
+                            check_partition(&topic.name, result.partition_index, result.error_code, None)
+                                .map_err(on_topic("Read"))?;
                         }
                     }
                 }

@@ -7,6 +7,7 @@ use goatq_protocol::message::DescribeClusterRequest;
 use goatq_rpc::scrub::{ScrubRequest, ScrubStatus, VERSION};
 
 use super::client::PROBE_TIMEOUT;
+use super::error::on_topic;
 use super::{Admin, AdminError, ErrorKind, Result, check};
 
 /// By broker.
@@ -24,7 +25,7 @@ impl Admin {
             }
             response => response?,
         };
-        check(response.error_code, response.error_message.as_deref())?;
+        check(response.error_code, response.error_message.as_deref()).map_err(on_topic("Delete"))?;
         serde_json::from_slice(&response.status).map_err(|error| AdminError::new(ErrorKind::Failed, error.to_string()))
     }
 

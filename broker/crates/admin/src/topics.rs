@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use super::cluster::{Broker, LogDir};
 use super::configs::{ConfigEntry, Resource, min_in_sync_note};
-use super::error::{check_partition, no_leader};
+use super::error::{check_partition, no_leader, on_topic};
 use super::{Admin, AdminError, ErrorKind, Result, TIMEOUT_MS, Target, check, single};
 
 #[derive(Debug, Clone, Default, Serialize)]
@@ -100,7 +100,9 @@ impl Partition {
 impl Topic {
     fn new(topic: MetadataResponseTopic) -> Result<Self> {
         let name = topic.name.unwrap_or_default().to_string();
-        check(topic.error_code, None).map_err(|error| error.about(format_args!("topic {name}")))?;
+        check(topic.error_code, None)
+            .map_err(on_topic("Describe"))
+            .map_err(|error| error.about(format_args!("topic {name}")))?;
         let partitions = topic.partitions.into_iter().map(|partition| Partition {
             partition: partition.partition_index,
             leader: (partition.leader_id >= 0).then_some(partition.leader_id),
@@ -331,7 +333,8 @@ impl Admin {
                 let topics = vec![DeleteRecordsTopic { name: name.into(), partitions }];
                 let request = DeleteRecordsRequest { topics, timeout_ms: TIMEOUT_MS };
                 for result in single(self.send(Target::Broker(leader), &request, 2).await?.topics)?.partitions {
-                    check_partition(name, result.partition_index, result.error_code, None)?;
+                    check_partition(name, result.partition_index, result.error_code, None)
+                        .map_err(on_topic("Delete"))?;
                 }
             }
             Ok(())

@@ -12,7 +12,7 @@ use goatq_runtime::clock::{Clock, SystemClock};
 use serde::Serialize;
 
 use super::configs::{Resource, value_of};
-use super::error::check_partition;
+use super::error::{check_partition, on_topic};
 use super::topics::{Topic, by_leader};
 use super::{Admin, Result, Target, check, single};
 
@@ -67,7 +67,8 @@ impl Admin {
         for (_, response) in self.query_each(requests, 0).await {
             for topic in response?.topics {
                 for result in topic.partitions {
-                    check_partition(&topic.name, result.partition_index, result.error_code, None)?;
+                    check_partition(&topic.name, result.partition_index, result.error_code, None)
+                        .map_err(on_topic("Read"))?;
                     let producers = result.active_producers.iter().filter(|state| state.current_txn_start_offset >= 0);
                     open.extend(producers.map(|state| OpenTransaction {
                         topic: topic.name.to_string(),

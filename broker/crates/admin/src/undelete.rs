@@ -8,6 +8,7 @@ use goatq_controller::topic_name::hidden;
 use goatq_protocol::{ErrorCode, Uuid};
 use goatq_rpc::undelete::{DeletedTopic, LIST, PURGE, UNDELETE, UndeleteRequest, VERSION};
 
+use super::error::on_topic;
 use super::{Admin, AdminError, ErrorKind, Result, Target, check};
 
 impl Admin {
@@ -52,7 +53,9 @@ impl Admin {
 
     async fn call_undelete(&self, request: UndeleteRequest) -> Result<Vec<DeletedTopic>> {
         self.call(Target::Any, &request, VERSION, |response| {
-            check(response.error_code, response.error_message.as_deref()).map(|()| response.topics)
+            check(response.error_code, response.error_message.as_deref())
+                .map_err(on_topic("Delete"))
+                .map(|()| response.topics)
         })
         .await
     }

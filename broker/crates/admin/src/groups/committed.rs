@@ -10,6 +10,7 @@ use goatq_protocol::message::{
 };
 
 use super::{ByGroup, GroupOffset, GroupType};
+use crate::error::on_topic;
 use crate::{Admin, Result, Target, check, known, single};
 
 impl Admin {
@@ -45,14 +46,18 @@ impl Admin {
                 let response = self.send(coordinator, &DeleteShareGroupOffsetsRequest { group_id, topics }, 0).await?;
                 check(response.error_code, response.error_message.as_deref())?;
                 let result = single(response.responses)?;
-                return check(result.error_code, result.error_message.as_deref());
+                return check(result.error_code, result.error_message.as_deref()).map_err(on_topic("Read"));
             }
             let partitions =
                 indexes.into_iter().map(|partition_index| OffsetDeleteRequestPartition { partition_index });
             let topics = vec![OffsetDeleteRequestTopic { name: topic.into(), partitions: partitions.collect() }];
             let response = self.send(coordinator, &OffsetDeleteRequest { group_id, topics }, 0).await?;
             check(response.error_code, None)?;
-            single(response.topics)?.partitions.iter().try_for_each(|result| check(result.error_code, None))
+            single(response.topics)?
+                .partitions
+                .iter()
+                .try_for_each(|result| check(result.error_code, None))
+                .map_err(on_topic("Read"))
         })
         .await
     }

@@ -13,6 +13,7 @@ use goatq_protocol::message::{
 };
 
 use super::{ByGroup, GroupType, Member};
+use crate::error::on_topic;
 use crate::{Admin, Result, Target, check};
 
 impl Admin {
@@ -68,7 +69,12 @@ fn consumer(group: DescribedConsumerGroup) -> (String, Result<Vec<Member>>) {
         host: host(&member.client_host),
         assignment: described(member.assignment),
     });
-    (group.group_id.to_string(), check(group.error_code, group.error_message.as_deref()).map(|()| members.collect()))
+    (
+        group.group_id.to_string(),
+        check(group.error_code, group.error_message.as_deref())
+            .map_err(on_topic("Describe"))
+            .map(|()| members.collect()),
+    )
 }
 
 fn share(group: DescribedShareGroup) -> (String, Result<Vec<Member>>) {
@@ -79,7 +85,12 @@ fn share(group: DescribedShareGroup) -> (String, Result<Vec<Member>>) {
         host: host(&member.client_host),
         assignment: described(member.assignment),
     });
-    (group.group_id.to_string(), check(group.error_code, group.error_message.as_deref()).map(|()| members.collect()))
+    (
+        group.group_id.to_string(),
+        check(group.error_code, group.error_message.as_deref())
+            .map_err(on_topic("Describe"))
+            .map(|()| members.collect()),
+    )
 }
 
 /// A Streams member's assignment is shown as the input partitions of its active tasks.
@@ -100,7 +111,12 @@ fn streams(group: streams_group_describe::DescribedGroup) -> (String, Result<Vec
             assignment: assignment_of(inputs),
         }
     });
-    (group.group_id.to_string(), check(group.error_code, group.error_message.as_deref()).map(|()| members.collect()))
+    (
+        group.group_id.to_string(),
+        check(group.error_code, group.error_message.as_deref())
+            .map_err(on_topic("Describe"))
+            .map(|()| members.collect()),
+    )
 }
 
 /// Removes the slash that Java puts before an address.

@@ -64,7 +64,7 @@ impl Delete {
                 Ok(topic) if topic.internal => anyhow::bail!("{name} is an internal topic, which the cluster needs"),
                 Ok(topic) => existing.push(topic.name),
                 Err(error) if error.kind == ErrorKind::NotFound && self.if_exists => {}
-                Err(error) => return Err(names.explain(error).into()),
+                Err(error) => return Err(names.explain(error).also_needing("Delete").into()),
             }
         }
         Ok(existing)

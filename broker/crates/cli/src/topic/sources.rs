@@ -129,7 +129,8 @@ impl<'a> Sources<'a> {
     /// Finds the topics, and opens the new ones at `from`.
     async fn discover(&mut self, from: Position) -> anyhow::Result<()> {
         let names = Vec::from_iter(BTreeSet::from_iter(self.selection.topics.iter().cloned()));
-        self.topics = self.admin.topics(self.patterns.is_none().then_some(&names)).await?;
+        let topics = self.admin.topics(self.patterns.is_none().then_some(&names)).await;
+        self.topics = topics.map_err(|error| error.also_needing("Read"))?;
         if let Some(patterns) = &self.patterns {
             self.topics.retain(|topic| !topic.internal && patterns.is_match(&topic.name));
         }
