@@ -9,6 +9,7 @@ import { useQuery } from "./api";
 import { Empty, ErrorState, Loading, Page } from "./components/layout";
 import { applyTheme, Sidebar } from "./components/sidebar";
 import { Toast } from "./components/toast";
+import { showOverridesAsEscapes } from "./overrides";
 import { Acls } from "./pages/acls";
 import { BrokerPage, Brokers } from "./pages/brokers";
 import { GroupPage } from "./pages/group";
@@ -92,4 +93,5 @@ addEventListener("keydown", (event) => {
   document.querySelector<HTMLElement>("input[type=search]")?.focus();
 });
 applyTheme();
+showOverridesAsEscapes();
 render(<App />, document.getElementById("app") ?? document.body);

@@ -143,6 +143,9 @@ export interface Resent {
   warning: string | null;
 }
 
+/** Why a record of a transaction does not count as committed. */
+export type Uncommitted = "aborted" | "pending" | "unknown";
+
 export interface KafkaRecord {
   partition: number;
   offset: number;
@@ -150,6 +153,7 @@ export interface KafkaRecord {
   key: Payload;
   value: Payload;
   headers: { key: string; value: Payload }[];
+  transaction?: Uncommitted;
   decoded_key?: Decoded;
   decoded_value?: Decoded;
   typed_key?: Typed;
@@ -375,6 +379,7 @@ export interface DeadLetter {
   deliveries: number | null;
   /** Null if the user may not read the topic that records redrives. */
   redriven: boolean | null;
+  transaction?: Uncommitted;
 }
 
 export interface DeadLetterPage {

@@ -70,8 +70,13 @@ test("another broker applies the user's ACLs and address, and audits the denial"
   const produce = (localAddress: string) =>
     node.callAs("ledger", "POST", "records?topic=ledger", [{ value: "entry" }], { localAddress });
   await eventually(() => expect(200, produce("127.0.0.2")));
-  await expect(403, produce("127.0.0.3"), /TOPIC_AUTHORIZATION_FAILED/);
-  await expect(403, node.callAs("ledger", "POST", "records/read?topic=ledger", {}, { localAddress: "127.0.0.3" }));
+  await expect(403, produce("127.0.0.3"), /TOPIC_AUTHORIZATION_FAILED.*on the topic that allows Write/);
+  await expect(
+    403,
+    node.callAs("ledger", "POST", "records/read?topic=ledger", {}, { localAddress: "127.0.0.3" }),
+    /allows Read/,
+  );
+  await expect(403, node.callAs("ledger", "GET", "configs?topic=ledger"), /on the topic that allows DescribeConfigs/);
   await eventually(() => assert.match(other.log, /denied.*User:ledger.*127\.0\.0\.3/));
   assert.match(node.log, /created topic.*User:admin.*ledger/);
   assert.equal((await controller.call("POST", "records/read?topic=ledger", {})).records.length, 1);

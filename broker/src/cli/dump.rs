@@ -7,6 +7,7 @@ mod index;
 mod segment;
 mod snapshot;
 mod text;
+mod transactions;
 
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};

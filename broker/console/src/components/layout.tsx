@@ -3,6 +3,7 @@ import type { ComponentChildren as Children } from "preact";
 import { useEffect } from "preact/hooks";
 import { type Query, refresh } from "../api";
 import { sentence } from "../format";
+import { escapeOverrides } from "../overrides";
 import type { Failure } from "../types";
 
 export type Tone = "good" | "warn" | "bad" | "plain";
@@ -15,7 +16,7 @@ export function Page(props: {
   children: Children;
 }) {
   useEffect(() => {
-    document.title = `${props.title} · goatQ`;
+    document.title = `${escapeOverrides(props.title)} · goatQ`;
   }, [props.title]);
   return (
     <>

@@ -4,6 +4,7 @@ import { call, url, useQuery } from "../api";
 import { Action, Form } from "../components/forms";
 import { Badge, Card, Empty, Loaded } from "../components/layout";
 import { number, Table, text } from "../components/table";
+import { COPY_CAUTION, UncommittedBadge } from "../components/uncommitted";
 import { dateTime, plural } from "../format";
 import { preview, readable } from "../payload";
 import { right, useAllowed } from "../rights";
@@ -28,6 +29,7 @@ function Letters({ queue, page }: { queue: Queue; page: DeadLetterPage }) {
   const [chosenIds, setChosenIds] = useState<string[]>([]);
   const pending = page.letters.filter((letter) => !letter.redriven);
   const chosen = pending.filter((letter) => chosenIds.includes(id(letter)));
+  const uncommitted = chosen.filter((letter) => letter.transaction).length;
   const redrive = async () => {
     // The oldest goes first, which keeps the order of a key.
     const places = chosen.map(({ partition, offset }) => ({ partition, offset })).reverse();
@@ -66,6 +68,11 @@ function Letters({ queue, page }: { queue: Queue; page: DeadLetterPage }) {
           submit={chosen.length > 0 ? redrive : () => Promise.reject(new Error("Choose some first."))}
         >
           <p>This sends {plural(chosen.length, "dead letter")} back to the queue as new jobs.</p>
+          {uncommitted > 0 && (
+            <p class="notice bad">
+              Your choice has {plural(uncommitted, "job")} from an aborted or open transaction. {COPY_CAUTION}
+            </p>
+          )}
         </Form>
       </Action>
     </div>
@@ -80,7 +87,17 @@ function Letters({ queue, page }: { queue: Queue; page: DeadLetterPage }) {
       columns={[
         { title: mayRedrive ? "Choose" : "State", cell: choice },
         text("Failed at", (letter) => dateTime(letter.timestamp)),
-        { title: "Reason", class: "wrap", value: (letter) => letter.reason },
+        {
+          title: "Reason",
+          class: "wrap",
+          value: (letter) => letter.reason,
+          cell: (letter) => (
+            <>
+              {letter.reason ?? "–"}
+              <UncommittedBadge transaction={letter.transaction} />
+            </>
+          ),
+        },
         number("Deliveries", (letter) => letter.deliveries),
         text("Key", (letter) => shown(letter.key)),
         { title: "Value", class: "wrap", value: (letter) => shown(letter.value) },

@@ -9,7 +9,7 @@ import { number, Table, text } from "../components/table";
 import { compact, count, ids, plural } from "../format";
 import { lagHistory, recordLag } from "../lag";
 import { right } from "../rights";
-import type { Group, GroupOffset, Member, OffsetChange, ResetPlan } from "../types";
+import type { Group, GroupOffset, Member, OffsetChange, Queue, ResetPlan } from "../types";
 
 function ResetForm({ group: { name, offsets, members } }: { group: Group }) {
   const [plan, setPlan] = useState<ResetPlan>();
@@ -63,6 +63,20 @@ function ResetForm({ group: { name, offsets, members } }: { group: Group }) {
   );
 }
 
+function WaitingJobs({ group: { name, offsets, lag } }: { group: Group }) {
+  const { data: queue, error } = useQuery<Queue>(url("queue", { name }));
+  if (!queue && !error) return <p aria-busy="true">Counting the queue's jobs…</p>;
+  // A user who may not describe the queue's topic sees no partition.
+  const expected = Math.max(1, offsets.filter(({ committed }) => committed !== null).length);
+  const counted = queue && queue.partitions.length >= expected ? queue.depth : null;
+  const jobs = queue ? counted : lag;
+  return (
+    <p class="notice warn">
+      This group is a queue with {jobs === null ? "an unknown number of waiting jobs" : plural(jobs, "waiting job")}.
+    </p>
+  );
+}
+
 function GroupActions({ group }: { group: Group }) {
   const topics = [...new Set(group.offsets.map(({ topic }) => topic))];
   const remove = async () => {
@@ -77,6 +91,7 @@ function GroupActions({ group }: { group: Group }) {
           <p>
             This deletes <strong>{group.name}</strong> and its committed offsets.
           </p>
+          {group.type === "share" && <WaitingJobs group={group} />}
         </Form>
       </Action>
       <Action

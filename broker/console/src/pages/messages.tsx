@@ -7,6 +7,7 @@ import { Highlight, highlightOf } from "../components/highlight";
 import { Alert, Badge, Card, Empty, ErrorState, Loading } from "../components/layout";
 import { PositionFields, positionOf, timePosition } from "../components/position";
 import { Table, text } from "../components/table";
+import { UncommittedBadge } from "../components/uncommitted";
 import { download, jsonLine } from "../download";
 import { count, dateTime, plural } from "../format";
 import { MAX_FILTER_BYTES, searchText } from "../pasted";
@@ -139,7 +140,16 @@ function RecordTable({
           (row) => dateTime(row.timestamp),
         ),
         text("Partition", (row) => row.partition),
-        text("Offset", (row) => row.offset),
+        text(
+          "Offset",
+          (row) => row.offset,
+          (row) => (
+            <>
+              {row.offset}
+              <UncommittedBadge transaction={row.transaction} />
+            </>
+          ),
+        ),
         {
           title: "Key",
           class: "key",

@@ -5,6 +5,7 @@ import { Allowed, Dialog } from "../components/forms";
 import { Highlight, Marked } from "../components/highlight";
 import { Badge } from "../components/layout";
 import { SchemaLink } from "../components/links";
+import { UncommittedNotice } from "../components/uncommitted";
 import { download } from "../download";
 import { bytes, dateTime, sentence } from "../format";
 import {
@@ -152,6 +153,7 @@ export function RecordDialog({
             <FormatPicker format={format} set={setFormat} />
           </div>
         </div>
+        <UncommittedNotice transaction={record.transaction} />
         <PayloadView
           title="Key"
           payload={record.key}

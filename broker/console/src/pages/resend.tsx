@@ -2,6 +2,7 @@
 import { useMemo, useState } from "preact/hooks";
 import { call, url } from "../api";
 import { Field, type Fields, Form, optionalNumber, pairs } from "../components/forms";
+import { UncommittedNotice } from "../components/uncommitted";
 import { hex, isJson, isText, preview, readableJson, toBytes } from "../payload";
 import type { KafkaRecord, Part, Resent } from "../types";
 import { EncodingFields, payload } from "./produce";
@@ -92,7 +93,8 @@ export function ResendForm({ topic, record }: { topic: string; record: KafkaReco
     return `Sent to ${target}, partition ${sent.partition}, offset ${sent.offset}.${warning}`;
   };
   return (
-    <Form button="Send" submit={submit}>
+    <Form button="Send" destructive={!!record.transaction} submit={submit}>
+      <UncommittedNotice transaction={record.transaction} isCopied />
       <div class="columns three">
         <Field label="To topic">
           <input

@@ -1,9 +1,10 @@
 //! Reads records without a group. A [`Cursor`] holds all of a reader's state.
 
 mod sweep;
+mod uncommitted;
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
+use std::collections::{BTreeMap, BinaryHeap, VecDeque};
 use std::ops::RangeInclusive;
 use std::str::FromStr;
 use std::time::Duration;
@@ -15,7 +16,8 @@ use goatq_config::queue::headers::{Header, last};
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::FetchRequest;
 use goatq_protocol::message::fetch::{FetchPartition, FetchTopic, PartitionData};
-use goatq_protocol::record::{BatchError, Limits, Record, RecordHeader, split};
+use goatq_protocol::record::control::{ControlRecordType, control_record};
+use goatq_protocol::record::{Batch, BatchError, Limits, Record, RecordHeader, split};
 use goatq_protocol::wire::Records;
 use serde::{Deserialize, Serialize, Serializer};
 
@@ -23,6 +25,9 @@ use super::error::check_fetched;
 use super::offsets::Position;
 use super::{Admin, AdminError, ErrorKind, Result, check};
 pub use sweep::{BatchSizes, Sweep};
+use uncommitted::AbortedTransactions;
+pub(crate) use uncommitted::Outcomes;
+pub use uncommitted::Uncommitted;
 
 /// The most that one fetch requests from one broker. A larger first batch is still returned.
 const MAX_FETCH_BYTES: usize = 4 << 20;
@@ -64,6 +69,9 @@ pub struct ConsumedRecord {
     pub value: Option<Bytes>,
     #[serde(serialize_with = "headers")]
     pub headers: Vec<(String, Option<Bytes>)>,
+    /// Not in the JSON, because `produce --from-json` of older releases refuses further fields.
+    #[serde(skip)]
+    pub transaction: Option<Uncommitted>,
 }
 
 /// Writes UTF-8 as a string, and other bytes as `{"base64": ...}`.
@@ -88,7 +96,7 @@ fn headers<S: Serializer>(headers: &[(String, Option<Bytes>)], serializer: S) ->
 impl ConsumedRecord {
     fn new(partition: i32, Record { offset, timestamp, key, value, headers, .. }: Record) -> Self {
         let headers = headers.into_iter().map(|header| (String::from_utf8_lossy(&header.key).into(), header.value));
-        Self { partition, offset, timestamp, key, value, headers: headers.collect() }
+        Self { partition, offset, timestamp, key, value, headers: headers.collect(), transaction: None }
     }
 
     pub(crate) fn raw_headers(&self) -> impl Iterator<Item = Header<'_>> + Clone {
@@ -114,9 +122,25 @@ struct Decoded {
     records: VecDeque<ConsumedRecord>,
     /// Where to continue after these records. It skips markers, aborted records and gaps from compaction.
     resume: i64,
+    /// Whether the fetch has left out the records that are not committed.
+    is_committed: bool,
 }
 
 impl Decoded {
+    /// Gives a marker's outcome to the records of the transaction that was first seen at `first_offset`.
+    fn end_transaction(&mut self, first_offset: i64, marker: &Batch) {
+        let outcome = match control_record(marker) {
+            Ok(Some((ControlRecordType::Commit, _))) => None,
+            Ok(Some((ControlRecordType::Abort, _))) => Some(Uncommitted::Aborted),
+            _ => return,
+        };
+        for record in self.records.iter_mut().rev().take_while(|record| record.offset >= first_offset) {
+            if record.transaction == Some(Uncommitted::Unknown { first_offset }) {
+                record.transaction = outcome;
+            }
+        }
+    }
+
     /// Appends the visible records from `resume` on, until there are `max_records` or `budget` bytes are used.
     fn read(
         &mut self,
@@ -125,9 +149,9 @@ impl Decoded {
         budget: &mut usize,
         sizes: &mut BatchSizes,
     ) -> Result<(), BatchError> {
-        let mut aborted = data.aborted_transactions.unwrap_or_default();
-        aborted.sort_by_key(|transaction| Reverse(transaction.first_offset));
-        let mut aborting = BTreeSet::new();
+        let mut aborted = AbortedTransactions::new(data.aborted_transactions);
+        // The first offset of each transaction that has had no marker, by producer id.
+        let mut open: BTreeMap<i64, i64> = BTreeMap::new();
         for batch in split(&data.records.unwrap_or_default().into_bytes()) {
             let batch = match batch {
                 // A response may end in the middle of a batch.
@@ -137,12 +161,12 @@ impl Decoded {
             batch.verify_crc()?;
             let header = batch.header();
             sizes.add_batch(batch.size(), header.last_offset_delta.unsigned_abs() + 1);
-            while let Some(begun) = aborted.pop_if(|transaction| transaction.first_offset <= header.last_offset()) {
-                aborting.insert(begun.producer_id);
-            }
+            let is_aborted = aborted.pass(header);
             if header.is_control() {
-                aborting.remove(&header.producer_id);
-            } else if !(header.is_transactional() && aborting.contains(&header.producer_id)) {
+                if let Some(first_offset) = open.remove(&header.producer_id) {
+                    self.end_transaction(first_offset, &batch);
+                }
+            } else if !is_aborted {
                 for record in
                     batch.views(Limits { max_decompressed_bytes: MAX_DECODED_BYTES as u64 }, MAX_DECODED_BYTES)
                 {
@@ -154,7 +178,11 @@ impl Decoded {
                         if record.header_count() > MAX_DECODED_BYTES / size_of::<RecordHeader>() {
                             return Err(BatchError::TooLarge { limit: MAX_DECODED_BYTES as u64 });
                         }
-                        let record = ConsumedRecord::new(self.partition, record.into_record());
+                        let mut record = ConsumedRecord::new(self.partition, record.into_record());
+                        if header.is_transactional() && !self.is_committed {
+                            let first_offset = *open.entry(header.producer_id).or_insert(record.offset);
+                            record.transaction = Some(Uncommitted::Unknown { first_offset });
+                        }
                         let size = record.size();
                         *budget = budget.saturating_sub(size);
                         sizes.add_record(size);
@@ -175,7 +203,7 @@ pub(crate) fn decode_range(
     batches: Option<Records>,
     offsets: RangeInclusive<i64>,
 ) -> Result<Vec<ConsumedRecord>, BatchError> {
-    let mut decoded = Decoded { partition, records: VecDeque::new(), resume: *offsets.start() };
+    let mut decoded = Decoded { partition, records: VecDeque::new(), resume: *offsets.start(), is_committed: false };
     let count = usize::try_from(offsets.end().abs_diff(*offsets.start())).unwrap_or(usize::MAX).saturating_add(1);
     // The fetch's own limits bound the records.
     let data = PartitionData { records: batches, ..Default::default() };
@@ -244,7 +272,8 @@ impl Admin {
         read_committed: bool,
     ) -> Result<Cursor> {
         let selection = BTreeMap::from([(topic.to_owned(), partitions.to_vec())]);
-        let located = self.locate(&selection, position, read_committed).await?;
+        let located = self.locate(&selection, position, read_committed).await;
+        let located = located.map_err(|error| error.also_needing("Read"))?;
         Ok(Cursor {
             topic: topic.to_owned(),
             topic_id: None,
@@ -291,7 +320,8 @@ impl Admin {
                 } else {
                     let end = if cursor.read_committed { data.last_stable_offset } else { data.high_watermark };
                     cursor.end.insert(partition, end);
-                    let mut decoded = Decoded { partition, records: VecDeque::new(), resume };
+                    let mut decoded =
+                        Decoded { partition, records: VecDeque::new(), resume, is_committed: cursor.read_committed };
                     let max_records =
                         sweep.as_ref().map_or(limits.max_records, |it| it.offsets_left(partition, resume));
                     if let Err(error) = decoded.read(data, max_records, &mut budget, &mut sizes) {
@@ -305,7 +335,8 @@ impl Admin {
             if let Some(sweep) = &mut sweep {
                 sweep.sizes = sizes;
             }
-            let records = cursor.advance(fetched, limits);
+            let mut records = cursor.advance(fetched, limits);
+            self.resolve_transactions(&cursor.topic, records.iter_mut().collect()).await;
             match failure {
                 Some(error) if records.is_empty() => backoff.after(error).await?,
                 _ => return Ok(records),

@@ -1,15 +1,17 @@
 //! Lists a queue's dead letters with their causes, and redrives chosen ones.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use goatq_config::queue::DEAD_LETTER_TOPIC;
 use goatq_config::queue::headers::{DLQ_DELIVERY_COUNT, DLQ_MESSAGE, DLQ_OFFSET, DLQ_PARTITION};
 use goatq_rpc::queue_messages::EXIT_HEADER;
 use serde::{Deserialize, Serialize};
+use tokio::time::timeout;
 
+use crate::client::PROBE_TIMEOUT;
 use crate::configs::{Resource, value_of};
-use crate::consume::{ConsumedRecord, Cursor, FetchLimits};
+use crate::consume::{ConsumedRecord, Cursor, FetchLimits, Outcomes, Uncommitted};
 use crate::offsets::Position;
 use crate::redrive::{History, Origin, Selection, Totals};
 use crate::{Admin, AdminError, ErrorKind, Result};
@@ -40,6 +42,9 @@ pub struct DeadLetter {
     pub deliveries: Option<i64>,
     /// Unknown to a user who may not read the progress topic.
     pub redriven: Option<bool>,
+    /// That of the dead letter, or else of its job.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub transaction: Option<Uncommitted>,
 }
 
 /// A place in the dead-letter topic.
@@ -86,7 +91,9 @@ impl Admin {
         let bottom = top.saturating_sub((PAGE_OFFSETS / cursor.next.len().max(1) as i64).max(1));
         let older = cursor.next.values().any(|start| *start < bottom).then_some(bottom);
         cursor.next.values_mut().for_each(|next| *next = bottom.max(*next));
-        let (ends, mut letters) = (cursor.end.clone(), Vec::new());
+        let ends = cursor.end.clone();
+        let mut letters = Vec::new();
+        let mut origins = Vec::new();
         loop {
             cursor.next.retain(|partition, next| *next < top && ends.get(partition).is_some_and(|end| *next < *end));
             if cursor.next.is_empty() {
@@ -94,8 +101,12 @@ impl Admin {
             }
             cursor.end.clear();
             for record in self.fetch(&mut cursor, LIMITS).await? {
-                if record.offset < top && Origin::of(&record, queue).is_some() {
+                if record.offset < top
+                    && let Some(origin) = Origin::of(&record, queue)
+                {
+                    origins.push(origin);
                     letters.push(DeadLetter {
+                        transaction: record.transaction,
                         reason: reason(&record),
                         deliveries: record.header(DLQ_DELIVERY_COUNT),
                         redriven: history.as_ref().map(|history| !history.is_pending(&record)),
@@ -109,8 +120,50 @@ impl Admin {
                 }
             }
         }
+        let aborted = self.aborted_jobs(queue, &origins).await;
+        for (letter, origin) in letters.iter_mut().zip(&origins) {
+            if aborted.contains(origin) {
+                letter.transaction = Some(Uncommitted::Aborted);
+            }
+        }
         letters.sort_by_key(|letter| std::cmp::Reverse((letter.record.timestamp, letter.record.offset)));
         Ok(DeadLetterPage { letters, older })
+    }
+
+    /// Returns the jobs that a `read_uncommitted` queue took from aborted transactions. A dead letter does not tell, so
+    /// this misses the jobs that their topic no longer has, or that the user cannot read within a few seconds.
+    pub(crate) async fn aborted_jobs(&self, queue: &str, jobs: &[Origin]) -> BTreeSet<Origin> {
+        let mut aborted = BTreeSet::new();
+        if jobs.is_empty() {
+            return aborted;
+        }
+        let mut outcomes: BTreeMap<&str, Outcomes> = BTreeMap::new();
+        outcomes.extend(jobs.iter().map(|job| (job.topic.as_str(), Outcomes::new())));
+        let look_up = async {
+            let configs = self.configs(&Resource::Group(queue.to_owned())).await.unwrap_or_default();
+            if value_of::<String>(&configs, "share.isolation.level").is_some_and(|it| it == "read_committed") {
+                return;
+            }
+            for (topic, outcomes) in &mut outcomes {
+                let Ok(log) = self.seek(topic, &[], Position::Start, true).await else { continue };
+                let mut wanted: BTreeMap<i32, BTreeSet<i64>> = BTreeMap::new();
+                for job in jobs.iter().filter(|job| job.topic == *topic) {
+                    if log.next.get(&job.partition).is_some_and(|start| *start <= job.offset) {
+                        wanted.entry(job.partition).or_default().insert(job.offset);
+                    }
+                }
+                self.look_up_outcomes(topic, wanted, outcomes).await;
+            }
+        };
+        let _ = timeout(PROBE_TIMEOUT, Box::pin(look_up)).await;
+        for (topic, outcomes) in outcomes {
+            for ((partition, offset), outcome) in outcomes {
+                if outcome == Some(Uncommitted::Aborted) {
+                    aborted.insert(Origin { topic: topic.to_owned(), partition, offset });
+                }
+            }
+        }
+        aborted
     }
 
     /// Redrives the chosen dead letters, except those that an earlier redrive sent.

@@ -87,6 +87,26 @@ impl Admin {
         })
     }
 
+    /// Returns the unfinished jobs of each share group, or `None` where the user or the cluster cannot count them all.
+    pub async fn waiting_jobs<'a>(&self, groups: &'a [Group]) -> Vec<(&'a str, Option<i64>)> {
+        let shares = Vec::from_iter(groups.iter().filter(|group| group.listing.group_type == GroupType::Share));
+        let figures = match shares[..] {
+            [] => return Vec::new(),
+            [only] => queues::describe(self, Some(&only.listing.name)).await,
+            _ => queues::describe(self, None).await,
+        };
+        let count = |group: &Group| {
+            // Kafka has only the lag.
+            let Ok(figures) = &figures else { return group.lag };
+            let depths =
+                Vec::from_iter(figures.iter().filter(|row| row.group == group.listing.name).map(|row| row.depth));
+            let expected = group.offsets.iter().filter(|row| row.committed.is_some()).count();
+            // A user who may not describe the queue's topic sees no partition.
+            (depths.len() >= expected.max(1)).then(|| depths.into_iter().fold(0, i64::saturating_add))
+        };
+        shares.into_iter().map(|group| (group.listing.name.as_str(), count(group))).collect()
+    }
+
     /// Waits until a queue has started in every partition of a topic.
     pub async fn wait_for_queue(&self, name: &str, topic: &str) -> Result<()> {
         let expected = self.topic(topic).await?.partitions.len();

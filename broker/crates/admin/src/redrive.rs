@@ -21,7 +21,7 @@ use goatq_config::queue::headers::{self, Header, QueueHeaders};
 use goatq_config::sqs;
 
 use super::configs::{Resource, value_of};
-use super::consume::{ConsumedRecord, Cursor, FetchLimits};
+use super::consume::{ConsumedRecord, Cursor, FetchLimits, Uncommitted};
 use super::offsets::Position;
 use super::produce::{NewRecord, Producer};
 use super::{Admin, AdminError, ErrorKind, Result};
@@ -60,6 +60,8 @@ pub struct Redrive<'a> {
     pub totals: Totals,
     /// Names each invalid dead letter that the last step skipped, with the reason.
     pub skipped: Vec<String>,
+    /// Is told of each job that `read_committed` consumers have not got, before it is sent.
+    pub warn: Option<fn(&str)>,
 }
 
 /// The records of one step for one topic.
@@ -71,6 +73,7 @@ struct Outgoing {
 }
 
 /// Where a dead letter's record was.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Origin {
     pub(crate) topic: String,
     pub(crate) partition: i32,
@@ -141,6 +144,7 @@ impl Admin {
             producers: BTreeMap::new(),
             totals: Totals::default(),
             skipped: Vec::new(),
+            warn: None,
         })
     }
 
@@ -194,6 +198,9 @@ impl Redrive<'_> {
             self.cursor.end.clear();
             self.fetched = self.admin.fetch(&mut self.cursor, LIMITS).await?.into();
             self.fetched.retain(|letter| is_before_end(letter.partition, letter.offset));
+            if self.warn.is_some() {
+                self.mark_aborted_jobs().await;
+            }
         }
         let mut by_topic: BTreeMap<String, Outgoing> = BTreeMap::new();
         let (mut count, mut bytes, unavailable) = (0, 0, self.totals.unavailable);
@@ -203,6 +210,12 @@ impl Redrive<'_> {
         {
             self.history.pass(&letter);
             if let Some(origin) = self.select(&mut letter).await? {
+                if let Some((warn, transaction)) = self.warn.zip(letter.transaction) {
+                    let ConsumedRecord { partition, offset, .. } = letter;
+                    let job =
+                        format!("the job in the dead letter at offset {offset} of {}-{partition}", self.cursor.topic);
+                    warn(&transaction.caution(&job));
+                }
                 count += 1;
                 bytes += letter.size();
                 let outgoing = by_topic.entry(origin.topic).or_default();
@@ -222,6 +235,16 @@ impl Redrive<'_> {
             self.history.save(now_ms).await?;
         }
         Ok(true)
+    }
+
+    async fn mark_aborted_jobs(&mut self) {
+        let jobs = Vec::from_iter(self.fetched.iter().filter_map(|letter| Origin::of(letter, &self.group)));
+        let aborted = self.admin.aborted_jobs(&self.group, &jobs).await;
+        for letter in &mut self.fetched {
+            if Origin::of(letter, &self.group).is_some_and(|job| aborted.contains(&job)) {
+                letter.transaction = Some(Uncommitted::Aborted);
+            }
+        }
     }
 
     async fn send(&mut self, topic: &str, outgoing: &Outgoing) -> Result<()> {

@@ -49,6 +49,12 @@ impl Admin {
 }
 
 impl Resend<'_> {
+    /// Returns what the user should know before sending, if `read_committed` consumers have not got the original.
+    pub fn caution(&self) -> Option<String> {
+        let ConsumedRecord { partition, offset, transaction, .. } = self.original;
+        Some(transaction?.caution(&format!("offset {offset} of {}-{partition}", self.topic)))
+    }
+
     pub fn set(&mut self, part: Part, bytes: Option<Bytes>) {
         *self.copy.part_mut(part) = bytes;
     }

@@ -26,11 +26,25 @@ pub(crate) fn from_hex(text: &str) -> Option<Vec<u8>> {
     pairs.map(|pair| Some(digit(&pair[0])? << 4 | digit(pair.get(1)?)?)).collect()
 }
 
+/// The console's `overrides.tsx` has the same rule.
+fn is_override(character: char) -> bool {
+    matches!(character, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
 /// Escapes the characters that would control a terminal or reorder its line.
 pub fn escape(text: &str) -> String {
+    escape_where(text, |character| character.is_control() || is_override(character))
+}
+
+/// Escapes only the characters that would reorder a line, for text that has several.
+pub fn escape_overrides(text: &str) -> String {
+    escape_where(text, is_override)
+}
+
+fn escape_where(text: &str, is_escaped: fn(char) -> bool) -> String {
     let mut escaped = String::with_capacity(text.len());
     for character in text.chars() {
-        if character.is_control() || matches!(character, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}') {
+        if is_escaped(character) {
             escaped.extend(character.escape_default());
         } else {
             escaped.push(character);

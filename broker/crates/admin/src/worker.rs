@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::client::{HEDGE_DELAY, PROBE_TIMEOUT};
 use crate::consume::{ConsumedRecord, decode_range};
-use crate::error::check_partition;
+use crate::error::{check_partition, on_topic};
 use crate::groups::GroupType;
 use crate::membership::{Assignment, Membership};
 use crate::topics::Topic;
@@ -68,7 +68,7 @@ impl Job {
 /// What a worker shares with its heartbeats.
 struct Shared {
     admin: Admin,
-    /// For [`private`] requests. A broker that does not know them closes the connection, which would end a session.
+    /// For [`private`] requests and lookups. Their failure may close the connection, which would end a session.
     private_client: Admin,
     group: ByteString,
     member_id: ByteString,
@@ -312,7 +312,7 @@ impl Worker<'_> {
 
     async fn jobs_of(&mut self, topic_id: Uuid, data: ShareFetchedPartition) -> Result<Vec<Job>> {
         let (topic, partition) = (self.topic(topic_id)?.name.clone(), data.partition_index);
-        check_partition(&topic, partition, data.error_code, data.error_message.as_deref())?;
+        check_partition(&topic, partition, data.error_code, data.error_message.as_deref()).map_err(on_topic("Read"))?;
         let (mut jobs, mut gaps) = (Vec::new(), Vec::new());
         for acquired in data.acquired_records {
             let records = decode_range(partition, data.records.clone(), acquired.first_offset..=acquired.last_offset);
@@ -332,6 +332,14 @@ impl Worker<'_> {
             let _ = self.acknowledge_batches((topic_id, partition), &gaps).await;
         }
         Ok(jobs)
+    }
+
+    /// Finds the jobs that are not committed. A share fetch does not tell.
+    pub async fn resolve_transactions(&self, jobs: &mut [Job]) {
+        for topic in &self.names {
+            let records = jobs.iter_mut().filter(|job| job.topic == *topic).map(|job| &mut job.record);
+            self.shared.private_client.resolve_transactions(topic, records.collect()).await;
+        }
     }
 
     fn topic(&self, id: Uuid) -> Result<&Topic> {
@@ -392,6 +400,7 @@ impl Worker<'_> {
         self.lock_ms = response.acquisition_lock_timeout_ms;
         let result = single(single(response.responses)?.partitions)?;
         check_partition(&name, partition_index, result.error_code, result.error_message.as_deref())
+            .map_err(on_topic("Read"))
     }
 
     fn acknowledge_request(&self, share_session_epoch: i32) -> ShareAcknowledgeRequest {

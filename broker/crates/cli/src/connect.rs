@@ -6,7 +6,7 @@ pub(crate) mod properties;
 mod target;
 
 use std::fmt::Display;
-use std::io;
+use std::io::{self, IsTerminal};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::{Arc, OnceLock};
@@ -31,6 +31,7 @@ use super::table::escape;
 use super::{exit, parse, profile, prompt};
 use goatq_admin::cluster::Broker;
 use goatq_admin::queue_setup::Operator;
+use goatq_admin::shown::escape_overrides;
 use goatq_admin::{self as admin, Admin, AdminError, Connection, Connector, ErrorKind};
 use target::Target;
 
@@ -306,7 +307,13 @@ impl ClientArgs {
 
     /// Prints a command's result: `value` with `--json`, and `text` otherwise.
     pub(crate) fn print<T: Display>(&self, value: &impl Serialize, text: impl FnOnce() -> T) -> anyhow::Result<()> {
-        let text = if self.json { serde_json::to_string_pretty(value)? } else { text().to_string() };
+        let text = if self.json {
+            serde_json::to_string_pretty(value)?
+        } else if io::stdout().is_terminal() {
+            escape_overrides(&text().to_string())
+        } else {
+            text().to_string()
+        };
         if !text.is_empty() {
             println!("{}", text.trim_end());
         }
@@ -324,6 +331,7 @@ impl ClientArgs {
 
     /// Prints a line for people. With `--json` it goes to standard error.
     pub(crate) fn note(&self, text: impl Display) {
+        let text = escape_overrides(&text.to_string());
         if self.json { eprintln!("{text}") } else { println!("{text}") }
     }
 

@@ -111,4 +111,13 @@ mod tests {
         table.row(&[&"a\n\x1b", &""]);
         assert_eq!(table.to_string(), "NAME       SIZE\ngröße      1.5 KiB\na\\n\\u{1b}  -\n");
     }
+
+    #[test]
+    fn direction_overrides_are_escaped_and_ordinary_text_is_not() {
+        let ordinary = "שלום\u{200f} می\u{200c}خواهم 👩\u{200d}💻";
+        let mut table = Table::new(&["a\u{2067}"]);
+        table.row(&[&"b\u{202e}c"]);
+        table.row(&[&ordinary]);
+        assert_eq!(table.to_string(), format!("a\\u{{2067}}\nb\\u{{202e}}c\n{ordinary}\n"));
+    }
 }

@@ -10,6 +10,7 @@ mod encode;
 pub(crate) mod format;
 mod json_input;
 pub(crate) mod lines;
+pub(crate) mod marks;
 mod matching;
 pub(crate) mod produce;
 mod resend;

@@ -9,6 +9,8 @@ use goatq_protocol::record::control::control_record;
 use goatq_protocol::record::{BATCH_HEADER_LEN, Batch, BatchHeader, Limits, RecordView, TimestampType, memory_limit};
 use goatq_storage::io::DiskFile;
 
+use super::transactions::OpenTransactions;
+
 /// A batch length above this is treated as corruption.
 const MAX_BATCH: usize = 1 << 30;
 
@@ -16,6 +18,7 @@ pub(super) fn dump(file: &dyn DiskFile, start: i64, records: bool, out: &mut dyn
     writeln!(out, "Log starting offset: {start}")?;
     let len = file.len()?;
     let (mut position, mut intact) = (0_u64, true);
+    let mut transactions = OpenTransactions::default();
     while position < len {
         if is_padding(file, position, len)? {
             writeln!(out, "{} bytes of zero padding at position {position}", len - position)?;
@@ -23,17 +26,29 @@ pub(super) fn dump(file: &dyn DiskFile, start: i64, records: bool, out: &mut dyn
         }
         let Some(batch) = read_batch(file, position, len)? else {
             writeln!(out, "{} bytes of truncated or corrupt data at position {position}", len - position)?;
-            return Ok(false);
+            intact = false;
+            break;
         };
         let valid = batch.verify_crc().is_ok();
         intact &= valid;
         describe(&batch, position, valid, out)?;
         if records && valid {
             intact &= describe_records(&batch, out)?;
+            if let Some(note) = transactions.pass(&batch) {
+                warn(&note, out)?;
+            }
         }
         position += batch.size() as u64;
     }
+    transactions.finish().try_for_each(|note| warn(&note, out))?;
     Ok(intact)
+}
+
+/// Writes to standard error, so that the dump stays like that of Kafka's tool, but after the lines that it concerns.
+fn warn(note: &str, out: &mut dyn Write) -> std::io::Result<()> {
+    out.flush()?;
+    eprintln!("goatq: warning: {note}");
+    Ok(())
 }
 
 /// Returns whether only zeros follow, as in an active segment that a broker has extended.

@@ -205,5 +205,8 @@ pub(super) async fn resend(call: &Call) -> Result<Response> {
     }
     resend.edit_headers(&remove_headers, conversion.headers(headers).await?)?;
     let timestamp = if keep_timestamp { resend.original.timestamp } else { call.user.node.clock.wall_ms() };
-    json(resend.send(topic, partition, timestamp).await)
+    let caution = resend.caution();
+    let mut resent = resend.send(topic, partition, timestamp).await?;
+    resent.warning = caution.into_iter().chain(resent.warning).reduce(|first, second| format!("{first}; {second}"));
+    json(Ok(resent))
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use axum::response::Response;
 use bytes::Bytes;
 use goatq_admin::Admin;
-use goatq_admin::consume::{BatchSizes, ConsumedRecord, Cursor, FetchLimits, Sweep};
+use goatq_admin::consume::{BatchSizes, ConsumedRecord, Cursor, FetchLimits, Sweep, Uncommitted};
 use goatq_admin::data_type::{DataType, DataTypes, Typed};
 use goatq_admin::filter::{Filter, Verdict};
 use goatq_admin::offsets::Position;
@@ -67,7 +67,7 @@ struct PageCursor {
 
 impl PageCursor {
     async fn seek(admin: &Admin, topic: &str, request: &ReadRequest, limit: usize) -> Result<Self> {
-        let topic_id = Some(admin.topic(topic).await?.id);
+        let topic_id = Some(admin.topic(topic).await.map_err(|error| error.also_needing("Read"))?.id);
         let seek = |position| admin.seek(topic, &request.partitions, position, request.read_committed);
         let Cursor { topic, read_committed, next, end, .. } = seek(request.position.unwrap_or(Position::Start)).await?;
         let sizes = BatchSizes::default();
@@ -162,6 +162,8 @@ struct ShownRecord {
     #[serde(flatten)]
     record: ConsumedRecord,
     #[serde(skip_serializing_if = "Option::is_none")]
+    transaction: Option<Uncommitted>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     decoded_key: Option<Decoded>,
     #[serde(skip_serializing_if = "Option::is_none")]
     decoded_value: Option<Decoded>,
@@ -173,7 +175,7 @@ struct ShownRecord {
 
 impl ShownRecord {
     fn size(&self) -> usize {
-        let Self { record, decoded_key, decoded_value, typed_key, typed_value } = self;
+        let Self { record, decoded_key, decoded_value, typed_key, typed_value, .. } = self;
         let headers = record.headers.iter().flat_map(|(key, value)| [Some(key.as_bytes()), value.as_deref()]);
         let decoded = decoded_key.iter().chain(decoded_value).map(|part| part.json.as_deref().map(str::as_bytes));
         let typed = typed_key.iter().chain(typed_value).map(|part| part.text.as_deref().map(str::as_bytes));
@@ -262,6 +264,7 @@ impl Page {
                 let key = filter.show(&record, Part::Key, decoder).await;
                 let value = filter.show(&record, Part::Value, decoder).await;
                 let shown = ShownRecord {
+                    transaction: record.transaction,
                     record,
                     decoded_key: key.decoded,
                     decoded_value: value.decoded,

@@ -37,7 +37,15 @@ struct Topic {
 
 fn record(bytes: Bytes) -> ConsumedRecord {
     let headers = vec![("h".to_owned(), Some(bytes.clone()))];
-    ConsumedRecord { partition: 0, offset: 0, timestamp: 0, key: Some(bytes.clone()), value: Some(bytes), headers }
+    ConsumedRecord {
+        partition: 0,
+        offset: 0,
+        timestamp: 0,
+        key: Some(bytes.clone()),
+        value: Some(bytes),
+        headers,
+        transaction: None,
+    }
 }
 
 impl Topic {

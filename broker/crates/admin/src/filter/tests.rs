@@ -15,6 +15,7 @@ fn record(key: &str, value: impl AsRef<[u8]>) -> ConsumedRecord {
         key: Some(key.to_owned().into()),
         value: Some(Bytes::copy_from_slice(value.as_ref())),
         headers: headers.map(|(name, value)| (name.to_owned(), Some(value.into()))).into(),
+        transaction: None,
     }
 }
 

@@ -6,8 +6,9 @@ use clap::Args;
 use goatq_admin::{Admin, ErrorKind};
 
 use super::{find, summaries};
-use crate::connect::ClientArgs;
+use crate::connect::{ClientArgs, warn};
 use crate::names::Names;
+use crate::table::count;
 
 #[derive(Debug, Args)]
 pub struct Delete {
@@ -34,6 +35,15 @@ impl Delete {
         } else if self.regex || self.dry_run {
             found = admin.groups_where(&|name| names.selects(name)).await?;
             names.check_matches(found.iter().map(|group| &group.listing.name), false)?;
+        } else {
+            for name in &self.groups {
+                // The deletion reports a failure.
+                found.extend(admin.groups(Some(std::slice::from_ref(name))).await.unwrap_or_default());
+            }
+        }
+        for (name, jobs) in admin.waiting_jobs(&found).await {
+            let jobs = jobs.map_or("an unknown number of waiting jobs".to_owned(), |jobs| count(jobs, "waiting job"));
+            warn(&format!("group {name} is a queue with {jobs}"));
         }
         if self.dry_run {
             return args.finish(&found, || summaries(&found));

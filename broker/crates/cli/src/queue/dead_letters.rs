@@ -6,7 +6,7 @@ use clap::Args;
 use goatq_admin::Admin;
 use goatq_admin::dead_letters::{DeadLetter, DeadLetterPage};
 
-use crate::connect::ClientArgs;
+use crate::connect::{ClientArgs, warn};
 use crate::table::{Table, optional};
 
 /// The most characters of a value in the table.
@@ -24,13 +24,20 @@ pub struct DeadLetters {
 impl DeadLetters {
     pub(super) async fn run(&self, admin: &Admin, args: &ClientArgs) -> anyhow::Result<ExitCode> {
         let page = admin.dead_letters(&self.queue, self.before).await?;
-        args.finish(&page, || table(&page))
+        let status = args.finish(&page, || table(&page));
+        for DeadLetter { record, transaction, .. } in &page.letters {
+            if let Some(transaction) = transaction {
+                let place = format!("partition {}, offset {}", record.partition, record.offset);
+                warn(&format!("the job in the dead letter at {place} {}", transaction.predicate()));
+            }
+        }
+        status
     }
 }
 
 fn table(page: &DeadLetterPage) -> String {
     let mut table = Table::new(&["PARTITION", "OFFSET", "DELIVERIES", "REDRIVEN", "REASON", "VALUE"]);
-    for DeadLetter { record, reason, deliveries, redriven } in &page.letters {
+    for DeadLetter { record, reason, deliveries, redriven, .. } in &page.letters {
         let value = record.value.as_deref().map(String::from_utf8_lossy);
         table.row(&[
             &record.partition,

@@ -18,6 +18,7 @@ use crate::connect::ClientArgs;
 use crate::output::spool::Spool;
 use crate::table::{count, escape};
 use crate::topic::format::Format;
+use crate::topic::marks::Marks;
 use crate::{output, parse, signals};
 
 /// The most jobs that `receive` takes in one request.
@@ -49,7 +50,8 @@ impl<'a> From<&'a Job> for JsonJob<'a> {
 }
 
 impl Output {
-    fn write(&self, args: &ClientArgs, job: &JsonJob<'_>, out: &mut Vec<u8>) -> anyhow::Result<()> {
+    fn write(&self, args: &ClientArgs, job: &JsonJob<'_>, marks: &mut Marks, out: &mut Vec<u8>) -> anyhow::Result<()> {
+        marks.write(job.topic, job.record, out);
         if args.json {
             serde_json::to_writer(&mut *out, job)?;
             out.push(b'\n');
@@ -74,6 +76,7 @@ pub struct Peek {
 impl Peek {
     pub(super) async fn run(&self, admin: &Admin, args: &ClientArgs) -> anyhow::Result<ExitCode> {
         let mut printed = 0;
+        let mut marks = Marks::new(args.json);
         for topic in topics_of(admin, &self.queue).await? {
             let mut peek = admin.peek(&self.queue, &topic).await?;
             while let Some(records) = peek.next().await? {
@@ -81,7 +84,7 @@ impl Peek {
                     printed += 1;
                     let job = JsonJob { topic: &topic, record, delivery_count: None };
                     let mut out = Vec::new();
-                    self.output.write(args, &job, &mut out)?;
+                    self.output.write(args, &job, &mut marks, &mut out)?;
                     if !output::bytes_to_stdout(&out) || printed == self.count {
                         return Ok(ExitCode::SUCCESS);
                     }
@@ -176,6 +179,7 @@ impl Receive {
         };
         let (mut received, mut held) = (0, Vec::new());
         let mut release_at = None;
+        let mut marks = Marks::new(args.json);
         while received < self.count {
             let max_jobs = (self.count - received).min(MAX_JOBS) as usize;
             let left = release_at.map_or(Duration::MAX, |at: Instant| at.saturating_duration_since(Instant::now()));
@@ -184,9 +188,10 @@ impl Receive {
                 break;
             }
             let mut jobs = next_jobs(worker, max_jobs, Some(self.idle_timeout.min(left)), stop).await?;
+            worker.resolve_transactions(&mut jobs).await;
             let mut spool = Spool::default();
             for job in jobs.iter().take(max_jobs) {
-                self.output.write(args, &job.into(), &mut spool.buffer)?;
+                self.output.write(args, &job.into(), &mut marks, &mut spool.buffer)?;
                 spool.end_record();
             }
             let printed = print(worker, &mut spool, [&jobs, &held], stop).await;

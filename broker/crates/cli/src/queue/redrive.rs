@@ -8,7 +8,7 @@ use clap::{Args, value_parser};
 use goatq_runtime::clock::{Clock, SystemClock};
 use tokio::time::{Instant, sleep_until};
 
-use crate::connect::ClientArgs;
+use crate::connect::{ClientArgs, warn};
 use crate::progress::Progress;
 use crate::table::{count, escape};
 use crate::{parse, signals};
@@ -77,6 +77,7 @@ impl Redrive {
         let (filter, key, topic) = (self.filter.join(","), self.key.clone(), self.topic.clone());
         let selection = Selection { filter, key, topic, since_ms: self.since };
         let mut redrive = admin.redrive(&self.queue, self.from.as_deref(), &selection, self.dry_run).await?;
+        redrive.warn = Some(warn);
         if self.skip_invalid {
             redrive.skip_invalid();
         }

@@ -19,6 +19,7 @@ use tokio_util::sync::CancellationToken;
 use super::data_types::{TypeArgs, likely_flag};
 use super::decode::Decoding;
 use super::format::Format;
+use super::marks::Marks;
 use super::matching::{FilterArgs, Matching, group_obstacle};
 use super::sources::{Selection, Sources};
 use crate::connect::ClientArgs;
@@ -66,7 +67,7 @@ pub struct Consume {
     /// Join the group, and share the partitions with its other members.
     #[arg(long, requires = "group", conflicts_with_all = ["until", "partitions"])]
     join: bool,
-    /// Skip aborted transactions, and stop before open ones.
+    /// Skip aborted transactions and stop before open ones, instead of marking their records.
     #[arg(long)]
     read_committed: bool,
     /// Output per record: %v value, %k key, %h headers, %t topic, %p partition, %o offset, %d timestamp.
@@ -91,6 +92,7 @@ struct Printer<'a> {
     /// Why the printing of the fetch has stopped before a record that the group must not skip.
     obstacle: Option<AdminError>,
     may_hint: bool,
+    marks: Marks,
     spool: Spool,
 }
 
@@ -133,6 +135,7 @@ impl Consume {
             selected: Vec::new(),
             obstacle: None,
             may_hint,
+            marks: Marks::new(args.json),
             spool: Spool::default(),
         };
         let result = self.read(&mut sources, &mut printer, &stop).await;
@@ -272,6 +275,7 @@ impl Printer<'_> {
             }
             wanted -= 1;
             let decoded = decoding.decode(record).await?;
+            self.marks.write(topic, record, &mut spool.buffer);
             if self.json {
                 decoded.write_json(record, (*regex || topics.len() > 1).then_some(topic), &mut spool.buffer)?;
                 spool.buffer.push(b'\n');

@@ -42,7 +42,7 @@ impl<'a> EditCheck<'a> {
             return Ok(());
         }
         let (key, value, headers) = (new.key.clone(), new.value.clone(), new.headers.clone());
-        let record = ConsumedRecord { partition: 0, offset: 0, timestamp: 0, key, value, headers };
+        let record = ConsumedRecord { partition: 0, offset: 0, timestamp: 0, key, value, headers, transaction: None };
         for part in [Part::Key, Part::Value] {
             self.apply_text(new, part, fields)?;
             let id = fields.get(&format!("{part}_schema_id")).filter(|id| !id.is_null());

@@ -8,8 +8,8 @@ use goatq_admin::produce::{NewRecord, RecordInput};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
-/// What `consume` and `queue receive` print besides the record itself.
-const IGNORED_FIELDS: [&str; 3] = ["topic", "offset", "delivery_count"];
+/// What `consume`, `queue receive` and the HTTP API give besides the record itself.
+const IGNORED_FIELDS: [&str; 4] = ["topic", "offset", "delivery_count", "transaction"];
 /// What `consume --decode`, `--key-type` and `--value-type` add.
 const DECODED_FIELDS: [&str; 10] = [
     "key_schema_id",

@@ -1,5 +1,6 @@
 //! `goatq topic resend`.
 
+use std::io::{self, IsTerminal};
 use std::process::ExitCode;
 
 use anyhow::Context;
@@ -13,8 +14,9 @@ use goatq_runtime::clock::{Clock, SystemClock};
 
 use super::data_types::{TypeArgs, likely_flag};
 use super::produce::header;
-use crate::connect::ClientArgs;
+use crate::connect::{ClientArgs, warn};
 use crate::exit::usage;
+use crate::prompt;
 
 #[derive(Debug, Args)]
 pub struct Resend {
@@ -75,6 +77,13 @@ impl Resend {
         resend.edit_headers(&self.remove_header, added.collect())?;
         let timestamp = if self.keep_timestamp { resend.original.timestamp } else { SystemClock::new().wall_ms() };
         let topic = self.to.as_ref().unwrap_or(&self.topic);
+        if let Some(caution) = resend.caution() {
+            warn(&caution);
+            // Unlike other questions, this one must not stop a script.
+            if !args.yes && !args.json && prompt::has_terminal() && io::stdout().is_terminal() {
+                prompt::confirm("Send it anyway?")?;
+            }
+        }
         let resent = resend.send(topic, self.to_partition, timestamp).await?;
         if let Some(warning) = &resent.warning {
             eprintln!("warning: {warning}");

@@ -28,6 +28,7 @@ mod terminal;
 mod tiering;
 mod topics;
 mod transactions;
+mod uncommitted;
 mod undelete;
 mod verify;
 mod workers;
@@ -89,6 +90,14 @@ impl Cli {
     #[track_caller]
     fn ok(&self, line: &str) -> String {
         self.pipe(line, "")
+    }
+
+    /// Returns standard output and standard error of a command that must succeed.
+    #[track_caller]
+    fn both(&self, line: &str) -> (String, String) {
+        let output = self.output(line, b"");
+        assert!(output.status.success(), "{line}: {output:?}");
+        (String::from_utf8(output.stdout).unwrap(), String::from_utf8(output.stderr).unwrap())
     }
 
     #[track_caller]

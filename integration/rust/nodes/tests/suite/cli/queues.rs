@@ -275,3 +275,24 @@ fn a_restore_neither_repeats_a_redrive_nor_feeds_the_live_queue() {
     restored.ok("topic consume dlq.jobs -o 3 -n 1");
     restored.redrives("jobs", 1);
 }
+
+#[test]
+fn deleting_a_queue_as_a_group_counts_its_jobs() {
+    let (_node, cli) = start();
+    cli.ok("queue create jobs -p 2");
+    cli.pipe("topic produce jobs -p 0", numbers(0..3));
+    cli.ok("queue create audit --topic jobs --from end");
+    cli.pipe("topic produce jobs -p 1 -H goatq-delay-ms=86400000", "delayed");
+    cli.ok("group reset-offsets readers --topic jobs --to start -y");
+    cli.shows("queue list", "audit jobs 0 1 ");
+    cli.shows("queue list", "jobs jobs 0 4 ");
+    let jobs = "group jobs is a queue with 4 waiting jobs\n";
+    let audit = "group audit is a queue with 1 waiting job\n";
+    cli.fails("group delete jobs", 2, jobs);
+    let warnings = cli.both("group delete -r .* --dry-run").1;
+    assert_eq!(warnings, format!("goatq: warning: {audit}goatq: warning: {jobs}"));
+    let (deleted, warnings) = cli.both("group delete audit missing --if-exists -y");
+    assert_eq!(deleted, "Deleted group audit.\nGroup missing does not exist.\n");
+    assert!(warnings.contains(audit), "{warnings}");
+    assert!(!cli.both("group delete readers -y").1.contains("queue"));
+}

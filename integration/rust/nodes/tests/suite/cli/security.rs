@@ -200,3 +200,46 @@ fn a_password_file_may_have_a_byte_order_mark_or_be_utf16() {
     let refused = root.output("user create eve --password-file -", b"caf\xe9");
     assert!(String::from_utf8_lossy(&refused.stderr).contains("not valid UTF-8"), "{refused:?}");
 }
+
+#[test]
+fn a_denial_on_a_topic_names_the_missing_operation() {
+    let secured = Secured::start();
+    let root = secured.login("root", "secret");
+    let app = secured.add_user("app");
+    let needs = |line: &str, operation: &str| {
+        app.fails(line, 4, &format!("needs an ACL on the topic that allows {operation} (TOPIC_AUTHORIZATION_FAILED)"));
+    };
+    root.ok("topic produce t --value v");
+    root.ok("group reset-offsets g --topic t --to start -y");
+    root.ok("queue create jobs");
+    root.ok("queue send jobs a");
+    root.ok("acl create --allow-principal app --operation all --group *");
+    needs("topic describe t", "Describe");
+    needs("topic consume t -e", "Describe and Read");
+    needs("topic resend t -p 0 -o 0", "Describe and Read");
+    needs("topic produce t --value v", "Describe and Write");
+    needs("topic delete t -y", "Describe and Delete");
+    app.fails("group delete jobs", 2, "a queue with an unknown number of waiting jobs");
+
+    root.ok("acl create --allow-principal app --operation describe --topic *");
+    // Without Write on any topic, the producer id is denied.
+    needs("topic produce t --value v", "Write");
+    root.ok("acl create --allow-principal app --operation write --topic other");
+    for (line, operation) in [
+        ("topic produce t --value v", "Write"),
+        ("topic produce other --value v", "Create"),
+        ("topic create new", "Create"),
+        ("topic consume t -e", "Read"),
+        ("topic resend t -p 0 -o 0", "Read"),
+        ("topic alter t --partitions 9 -y", "Alter"),
+        ("topic trim t --before end -y", "Delete"),
+        ("topic delete t -y", "Delete"),
+        ("group reset-offsets g --topic t --to end -y", "Read"),
+        ("group delete-offsets g --topic t -y", "Read"),
+        ("queue receive jobs", "Read"),
+    ] {
+        needs(line, operation);
+    }
+    root.ok("acl create --allow-principal app --operation describe-configs --topic t");
+    needs("topic alter t -c max.message.bytes=2000000 -y", "AlterConfigs");
+}

@@ -6,7 +6,7 @@ use std::process::Stdio;
 use super::*;
 
 /// Types each answer when its prompt appears. Returns the exit code and everything that the terminal showed.
-fn converse(cli: &Cli, line: &str, answers: &[(&str, &str)]) -> (i32, String) {
+pub(super) fn converse(cli: &Cli, line: &str, answers: &[(&str, &str)]) -> (i32, String) {
     let mut script = Command::new("script");
     script.args(["-qec", &format!("timeout --foreground 60 \"$BINARY\" {line} {}", cli.flags), "/dev/null"]);
     script.env("BINARY", binary().unwrap()).env("SHELL", "/bin/sh").env_remove("GOATQ_COMMAND_CONFIG");
@@ -36,5 +36,20 @@ fn prompts_default_to_no_and_secrets_and_control_bytes_stay_off_the_screen() {
         let (code, screen) =
             converse(&cli, "user create app", &[("Password: ", "s3cret"), ("the password: ", repeated)]);
         assert!(code == expected && !screen.contains("s3cret"), "{screen}");
+    }
+}
+
+#[test]
+fn direction_overrides_are_escaped_for_people_and_kept_for_programs() {
+    let (_node, cli) = start();
+    let name = "a\u{202e}b";
+    cli.ok(&format!("topic produce t --key {name} --value v"));
+    cli.ok(&format!("group reset-offsets {name} --topic t --to start -y"));
+    for line in ["topic consume t -e -f %k", "group list", "group lag", "group export-offsets --all-groups"] {
+        let (code, screen) = converse(&cli, line, &[]);
+        assert!(code == 0 && screen.contains(r"a\u{202e}b") && !screen.contains(name), "{line}: {screen}");
+    }
+    for line in ["topic consume t -e -f %k", "group list --json", "group export-offsets --all-groups"] {
+        assert!(cli.ok(line).contains(name), "{line}");
     }
 }
