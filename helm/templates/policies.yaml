@@ -11,16 +11,29 @@ metadata:
 automountServiceAccountToken: false
 {{- end }}
 {{- if .Values.pdb.create }}
+{{- /*
+A dedicated controller may share a Kubernetes node with a broker, and a drain evicts both. So each pool then has a budget.
+No pod in two budgets can be evicted, so the first must narrow before Helm creates the second.
+*/}}
+{{- $pools := .Values.plan.pools }}
+{{- $isSplit := not $pools.controller.isBroker }}
+{{- range ternary (list $pools.controller $pools.broker) (list $pools.controller) $isSplit }}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: {{ include "goatq.name" . }}
-  labels: {{- include "goatq.labels" . | nindent 4 }}
+  name: {{ .name }}
+  labels: {{- include "goatq.labels" $ | nindent 4 }}
 spec:
-  maxUnavailable: {{ .Values.pdb.maxUnavailable }}
+  maxUnavailable: {{ $.Values.pdb.maxUnavailable }}
   selector:
-    matchLabels: {{- include "goatq.selector" . | nindent 6 }}
+    matchLabels: {{- include "goatq.selector" $ | nindent 6 }}
+    {{- if $isSplit }}
+    {{- /* controller.podLabels can replace the controllers' component label. */}}
+    matchExpressions:
+      - { key: app.kubernetes.io/component, operator: {{ eq .role "broker" | ternary "In" "NotIn" }}, values: [broker] }
+    {{- end }}
+{{- end }}
 {{- end }}
 {{- if .Values.networkPolicy.enabled }}
 ---
