@@ -33,9 +33,10 @@ imagePullSecrets:
 {{- end }}
 {{- end }}
 
-{{/* Takes the root and a pool's values. Prints the probes of its nodes. */}}
+{{/* Takes the root, a pool's values and how long its nodes wait for their turn to stop. Prints their probes. */}}
 {{- define "goatq.probes" -}}
-{{- $values := last . }}
+{{- $values := index . 1 }}
+{{- $maxWait := last . }}
 {{- $scheme := ternary "HTTP" "HTTPS" (empty (first .).Values.http.tls) }}
 {{- $probes := dict }}
 {{- /* Readiness can take hours while replicas catch up, so no probe that restarts a node waits for it. */}}
@@ -46,6 +47,10 @@ imagePullSecrets:
     {{- $_ := set $probes $field . }}
   {{- else }}
     {{- $probe := set (omit $options "enabled") "httpGet" (dict "path" $path "port" "http" "scheme" $scheme) }}
+    {{- /* The pod's grace period includes that wait, which would only delay the restart of a node that hangs. */}}
+    {{- if and $maxWait (ne $kind "readiness") }}
+      {{- $_ := set $probe "terminationGracePeriodSeconds" (first $).Values.terminationGracePeriodSeconds }}
+    {{- end }}
     {{- if $options.enabled }}{{ $_ := set $probes $field $probe }}{{ end }}
   {{- end }}
 {{- end }}
@@ -57,7 +62,7 @@ imagePullSecrets:
 {{ dict "secretKeyRef" (dict "name" .existingSecret "key" (.key | default "password")) | toJson }}
 {{- end }}
 
-{{/* These differ from the nodes' labels, so that Services and the disruption budget do not select hooks. */}}
+{{/* These differ from the nodes' labels, so that Services and the disruption budgets do not select hooks. */}}
 {{- define "goatq.adminSelector" -}}
 app.kubernetes.io/name: {{ .Chart.Name }}-admin
 app.kubernetes.io/instance: {{ .Release.Name }}

@@ -158,7 +158,7 @@ spec:
             {{- if and $.Values.sqs.enabled $pool.isBroker }}
             - { name: sqs, containerPort: {{ $.Values.sqs.port }} }
             {{- end }}
-          {{- include "goatq.probes" (list $ $values) | nindent 10 }}
+          {{- include "goatq.probes" (list $ $values $maxWait) | nindent 10 }}
           terminationMessagePolicy: FallbackToLogsOnError
           resources: {{- toYaml $values.resources | nindent 12 }}
           securityContext: {{- toYaml $.Values.containerSecurityContext | nindent 12 }}
