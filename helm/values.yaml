@@ -16,6 +16,7 @@ controller:
   config: {}
   persistence:
     enabled: true
+    # For an installed release, see docs/operate/kubernetes.md#enlarge-a-volume.
     size: 10Gi
     storageClass: ""
     accessModes: [ReadWriteOnce]
@@ -263,6 +264,7 @@ service:
   ports: { client: 9092 }
   annotations: {}
 
+# One disruption budget for all nodes or, with controller.controllerOnly, one for each pool.
 pdb:
   create: true
   maxUnavailable: 1

@@ -132,15 +132,7 @@
     {{- fail "controller.autoJoin cannot form a new cluster; install without it" }}
   {{- end }}
 {{- end }}
-{{- range $role, $pool := $pools }}
-  {{- $hasJournal := false }}
-  {{- range dig "spec" "volumeClaimTemplates" list .installed }}
-    {{- if eq .metadata.name "journal" }}{{ $hasJournal = true }}{{ end }}
-  {{- end }}
-  {{- if and .installed .ids (ne $hasJournal (.values.journal.enabled | default false)) }}
-    {{- fail (printf "%s.journal.enabled changes the volume claims, which Kubernetes refuses. Follow docs/operate/kubernetes.md#journal-volume, which starts with: kubectl delete statefulset -n %s %s --cascade=orphan" $role $.Release.Namespace .name) }}
-  {{- end }}
-{{- end }}
+{{- include "goatq.checkVolumes" . }}
 {{- with $pools.broker.installed }}
   {{- if ne (int .spec.ordinals.start) (int $.Values.broker.minId) }}
     {{- fail (printf "broker.minId cannot change from %v while the pool has brokers" .spec.ordinals.start) }}

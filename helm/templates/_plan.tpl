@@ -149,7 +149,16 @@ Works out, once per render, what follows from the values and from the installed 
 {{- $plan := .Values.plan }}
 {{- $installed := $plan.pools.controller.installed }}
 {{- $wasReplicated := eq "true" (dig "metadata" "annotations" "goatq/replicated" "" $installed) }}
-{{- $_ := set $plan "replicated" (and (ge $plan.brokers 3) (or (not $installed) $wasReplicated)) }}
+{{- if not $installed }}
+  {{- /* A new release has no config files. One whose StatefulSet was deleted to change its claims must gain no defaults. */}}
+  {{- $wasReplicated = true }}
+  {{- range $plan.pools }}
+    {{- with dig "data" "goatq.properties" "" (lookup "v1" "ConfigMap" $.Release.Namespace .name) }}
+      {{- $wasReplicated = and $wasReplicated (contains "\nmin.insync.replicas=" .) (contains "\ndefault.replication.factor=" .) }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+{{- $_ := set $plan "replicated" (and (ge $plan.brokers 3) $wasReplicated) }}
 
 {{- $stored := dig "data" "cluster-id" "" (lookup "v1" "Secret" .Release.Namespace (print $plan.name "-kraft")) | b64dec }}
 {{- $given := get (.Values.config | default dict) "cluster.id" | default .Values.clusterId }}
