@@ -117,6 +117,28 @@ def test_the_grace_period_covers_a_brokers_wait_for_its_turn():
         assert objects[f"StatefulSet/{name}"]["spec"]["template"]["spec"]["terminationGracePeriodSeconds"] == grace
 
 
+def test_a_failed_probe_does_not_wait_for_the_brokers_turn():
+    def periods(pod):
+        return [
+            pod[f"{kind}Probe"].get("terminationGracePeriodSeconds") for kind in ("startup", "liveness", "readiness")
+        ]
+
+    objects = render("-f", CHART / "values-production.yaml", "--set=terminationGracePeriodSeconds=120")
+    assert periods(container(objects, "goatq-broker")) == [120, 120, None]
+    # These pods have no such wait, so the field would only restart them in an upgrade.
+    assert periods(container(objects)) == periods(container(render())) == [None] * 3
+
+
+@pytest.mark.parametrize(("dedicated", "names"), [("false", ["goatq"]), ("true", ["goatq", "goatq-broker"])])
+def test_only_dedicated_controllers_have_a_budget_of_their_own(dedicated, names):
+    objects = render(f"--set=controller.controllerOnly={dedicated},broker.replicaCount=3,pdb.maxUnavailable=40%")
+    budgets = [item for item in objects.values() if item["kind"] == "PodDisruptionBudget"]
+    assert [budget["metadata"]["name"] for budget in budgets] == names
+    for budget in budgets:
+        assert budget["spec"]["maxUnavailable"] == "40%"
+        assert ("matchExpressions" in budget["spec"]["selector"]) == (dedicated == "true")
+
+
 def test_the_schema_registry_and_sqs_are_off_by_default() -> None:
     assert not re.search(r"\b(schema.registry|sqs)\b", json.dumps(render()))
 
@@ -193,6 +215,12 @@ def test_pods_of_adjacent_migration_steps_reach_each_other(before, after, tmp_pa
         ("controller.autoJoin=true", "controller.replicaCount=1", 3, "cannot change from 3 to 1"),
         ("controller.journal.enabled=false", "controller.journal.enabled=true", 3, "goatq --cascade=orphan"),
         ("controller.journal.enabled=true", "controller.journal.enabled=false", 3, "goatq --cascade=orphan"),
+        ("controller.persistence.size=9Gi", "controller.persistence.size=10G", 3, "raise controller.persistence.size"),
+        ("controller.persistence.size=1Ti", "controller.persistence.size=1000Gi", 3, 'Set it to "1Ti"'),
+        ("controller.journal.enabled=true", "controller.journal.size=5.1Gi", 3, "raise controller.journal.size"),
+        ("controller.journal.enabled=true", "controller.journal.storageClass=fast", 3, 'from "" to "fast"'),
+        ("controller.persistence.storageClass=a", "controller.persistence.storageClass=", 3, 'Set it to "a"'),
+        ("image.tag=old", "controller.persistence.accessModes={ReadWriteOncePod}", 3, "accessModes cannot change"),
         ("listenerMigration.step=", "listeners.client.protocol=SSL", 3, "except through listenerMigration"),
         ("listenerMigration.step=", "listenerMigration.step=use", 3, "one at a time"),
         ("listenerMigration.step=close", "listenerMigration.step=", 3, "one at a time"),

@@ -21,9 +21,11 @@ class Api:
         self.server, self.token = cluster["server"], config["users"][0]["user"]["token"]
         self.tls = ssl.create_default_context(cadata=base64.b64decode(cluster["certificate-authority-data"]).decode())
 
-    def open(self, path: str, body: Object | None = None, timeout: float | None = 60) -> Any:
-        headers = {"Authorization": f"Bearer {self.token}", "Content-Type": "application/json"}
-        request = urllib.request.Request(self.server + path, json.dumps(body).encode() if body else None, headers)
+    def open(self, path: str, body: Object | None = None, timeout: float | None = 60, method: str | None = None) -> Any:
+        content_type = "application/merge-patch+json" if method == "PATCH" else "application/json"
+        headers = {"Authorization": f"Bearer {self.token}", "Content-Type": content_type}
+        data = json.dumps(body).encode() if body else None
+        request = urllib.request.Request(self.server + path, data, headers, method=method)
         return urllib.request.urlopen(request, context=self.tls, timeout=timeout)
 
     def get(self, path: str) -> Object:
@@ -32,6 +34,12 @@ class Api:
 
     def create(self, path: str, body: Object) -> None:
         self.open(path, body).close()
+
+    def patch(self, path: str, body: Object) -> None:
+        self.open(path, body, method="PATCH").close()
+
+    def delete(self, path: str, options: Object) -> None:
+        self.open(path, options, method="DELETE").close()
 
     def items(self, path: str) -> list[Object]:
         return list(self.get(path)["items"])

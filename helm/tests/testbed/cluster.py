@@ -8,6 +8,7 @@ import os
 import secrets
 import shlex
 import shutil
+import signal
 import subprocess
 import sys
 import tempfile
@@ -61,7 +62,7 @@ class Cluster:
 
         wait_until(f"{description}; see the logs in {self.work}", probe, 600, interval=2)
 
-    def start_control_plane(self) -> None:
+    def start_control_plane(self, node_grace_period: str = "5m") -> None:
         token, ca = secrets.token_hex(), self.work / "certs/apiserver.crt"
         run("openssl", "genrsa", "-out", self.work / "sa.key", 2048)
         (self.work / "tokens.csv").write_text(f"{token},admin,1,system:masters\n")
@@ -83,7 +84,8 @@ class Cluster:
         common = "--kubeconfig=kubeconfig --secure-port=0 --leader-elect=false"
         self.start(f"kube-scheduler {common}")
         self.start(
-            f"kube-controller-manager {common} --flex-volume-plugin-dir=flex --node-monitor-grace-period=5m"
+            f"kube-controller-manager {common} --flex-volume-plugin-dir=flex"
+            f" --node-monitor-grace-period={node_grace_period}"
             f" --service-account-private-key-file=sa.key --root-ca-file={ca}"
         )
 
@@ -113,12 +115,13 @@ def create_volumes(api: Api) -> None:
         api.create("/api/v1/persistentvolumes", {"metadata": {"name": f"disk-{number}"}, "spec": spec})
 
 
-def main(cache: str, *command: str) -> int:
-    # The first call has the network, for the guest's packages. The second finds the guest in the cache.
-    built = guest.build(Path(cache))
+def isolate(network: str) -> Path:
+    """Runs this program again in namespaces of its own, and sets up their network. Returns a directory to work in."""
     if os.getpid() != 1:
         namespaces = ("--net", "--mount", "--pid", "--mount-proc", "--kill-child")
-        os.execvp("unshare", ["unshare", *namespaces, sys.executable, "-m", "testbed.cluster", cache, *command])
+        os.execvp("unshare", ["unshare", *namespaces, sys.executable, *sys.orig_argv[1:]])
+    # Process 1 ignores a signal that has no handler.
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
     if run("ip", "route"):
         sys.exit("the cluster needs an empty network namespace; run helm/tests/check")
     work = Path(tempfile.mkdtemp(prefix="goatq-kubernetes-"))
@@ -126,7 +129,14 @@ def main(cache: str, *command: str) -> int:
     os.environ.update(TESTBED=str(work), KUBECONFIG=str(work / "kubeconfig"), KUBECACHEDIR=str(work / "cache"))
     # Nothing here can reach a proxy.
     os.environ.update(no_proxy="*", NO_PROXY="*")
-    run("ip", "-batch", "-", stdin=NETWORK)
+    run("ip", "-batch", "-", stdin=network)
+    return work
+
+
+def main(cache: str, *command: str) -> int:
+    # The first call has the network, for the guest's packages. The second finds the guest in the cache.
+    built = guest.build(Path(cache))
+    work = isolate(NETWORK)
     cluster = Cluster(work)
     try:
         cluster.start_control_plane()

@@ -29,7 +29,7 @@ class Pod:
 
     @property
     def pool(self) -> str:
-        return str(self.manifest["metadata"]["ownerReferences"][0]["name"])
+        return str(self.manifest["metadata"]["generateName"].removesuffix("-"))
 
     @property
     def container(self) -> Object:
