@@ -19,6 +19,7 @@ from launcher import TIMEOUT_S, Cluster, KafkaNode, environment, goatq_binary, u
 MIB = 1 << 20
 DAY_MS = 86_400_000
 RETENTION = "records that one side has deleted from the start of its log"
+SIZE_ESTIMATE = "records that retention.bytes has deleted, judging by the estimated size before compaction"
 SHARED = {
     "log.initial.task.delay.ms": 0,
     "log.retention.check.interval.ms": 250,
@@ -73,18 +74,21 @@ class Move:
         self.copy.goatq("topic", "trim", topic, f"--before={before}")
 
     def compare(self, *arguments: str) -> Any:
-        """Returns the report, whose differences must match the exit code."""
-        sides = ["-b", self.copy.bootstrap, "--with-cluster", self.kafka.bootstrap]
-        command = [goatq_binary(), "cluster", "compare", *sides, f"--wait={TIMEOUT_S}", "--json", *arguments]
-        result = subprocess.run(command, env=environment(), capture_output=True, text=True, check=False)
-        assert result.returncode in (0, 7), result.stderr
-        report = json.loads(result.stdout)
-        assert (result.returncode == 7) == bool(report["differences"])
-        return report
+        return compare(self.copy, f"--with-cluster={self.kafka.bootstrap}", *arguments)
 
     def differences(self, *arguments: str) -> dict[str, str]:
         """Returns what Kafka has of each item that differs."""
         return {found["item"]: found["there"] for found in self.compare(*arguments)["differences"]}
+
+
+def compare(cluster: Cluster, *arguments: str) -> Any:
+    """Returns the report, whose differences must match the exit code."""
+    command = [goatq_binary(), "cluster", "compare", "-b", cluster.bootstrap, f"--wait={TIMEOUT_S}", "--json"]
+    result = subprocess.run([*command, *arguments], env=environment(), capture_output=True, text=True, check=False)
+    assert result.returncode in (0, 7), result.stderr
+    report = json.loads(result.stdout)
+    assert (result.returncode == 7) == bool(report["differences"])
+    return report
 
 
 def start_of(cluster: Cluster, topic: str) -> int:
@@ -215,6 +219,24 @@ def test_a_topic_that_kafka_hides_differs_unless_it_is_left_out(move: Move) -> N
     assert (report["differences"], report["warnings"]) == ([], [])
 
 
+def test_a_backup_or_another_goatq_excuses_only_excluded_topics(folder: Path) -> None:
+    backups = folder / "backups"
+    with Cluster(folder, {}, ids=[1], name="old") as old, Cluster(folder, {}, ids=[1], name="new") as new:
+        for topic in ("gone", "trimmed", "whole"):
+            old.goatq("topic", "create", topic, "-cretention.bytes=100GiB")
+            old.goatq("topic", "produce", topic, "--value=1")
+        old.goatq("backup", "create", str(backups))
+        new.goatq("backup", "restore", str(backups))
+        new.goatq("topic", "delete", "gone")
+        new.goatq("topic", "trim", "trimmed", "--before=end")
+        for other in (f"--with-backup={backups}", f"--with-cluster={old.bootstrap}"):
+            report = compare(new, other, "--ignore=topics")
+            assert [found["item"] for found in report["differences"]] == ["gone-0", "trimmed-0"]
+            report = compare(new, other, "--exclude-topics=gone,trimmed")
+            assert report["differences"] == []
+            assert report["skipped"] == {"topics that the options leave out": ["gone", "trimmed"]}
+
+
 def test_cleanup_with_smaller_segments_is_no_difference(move: Move) -> None:
     limit = f"retention.bytes={2 * MIB}"
     move.create("kept-size", limit)
@@ -227,7 +249,7 @@ def test_cleanup_with_smaller_segments_is_no_difference(move: Move) -> None:
     move.kafka.goatq("topic", "alter", "kept-time", "-cretention.ms=1d")
     for topic in ("kept-size", "kept-tiered"):
         move.write(topic, range(600), size=10_000)
-    move.write("kept-both", [*range(1, 201), *[0] * 400], size=10_000)
+    move.write("kept-both", [*range(1, 301), *[0] * 300], size=10_000)
     move.write("kept-compacted", [0] * 300, size=10_000)
     move.mirror("kept-.*")
     until("the mirror has the topic", lambda: "kept-tiered" in str(move.copy.goatq("topic", "list")))
@@ -244,7 +266,8 @@ def test_cleanup_with_smaller_segments_is_no_difference(move: Move) -> None:
     assert [first_offset(move.kafka, topic) for topic in [*deleting, "kept-compacted"]] == [0] * 5
     report = move.compare()
     assert report["differences"] == []
-    assert report["skipped"][RETENTION] == [f"{topic}-0" for topic in deleting]
+    assert report["skipped"][RETENTION] == ["kept-size-0", "kept-tiered-0", "kept-time-0"]
+    assert report["skipped"][SIZE_ESTIMATE] == ["kept-both-0"]
     # This leaves a little less than the limit.
     for topic in ("kept-size", "kept-tiered"):
         move.trim(topic, "400")

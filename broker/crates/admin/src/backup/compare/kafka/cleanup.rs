@@ -78,20 +78,23 @@ pub(super) struct Tail {
 }
 
 impl Tail {
+    pub(super) fn is_large(&self) -> bool {
+        self.bytes >= self.limit
+    }
+
     /// Compaction may have shrunk the tail since the deletion, so each hole counts as the largest record.
-    pub(super) fn reaches_limit(&self) -> bool {
-        let compacted = if self.compacts { self.holes.saturating_mul(self.largest_record) } else { 0 };
-        self.bytes.saturating_add(compacted) >= self.limit
+    pub(super) fn is_large_by_estimate(&self) -> bool {
+        self.compacts && self.bytes.saturating_add(self.holes.saturating_mul(self.largest_record)) >= self.limit
     }
 
     /// Counts the batches at these offsets, until the limit is reached.
     pub(super) async fn read(&mut self, log: &impl Log, offsets: Range<i64>) -> Result<()> {
-        if self.reaches_limit() {
+        if self.is_large() {
             return Ok(());
         }
         scan(log, offsets.start.max(self.next)..offsets.end, &mut |batch| {
             self.add(batch);
-            Ok(!self.reaches_limit())
+            Ok(!self.is_large())
         })
         .await
     }

@@ -11,7 +11,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Pair;
-use super::cleanup::Cleanup;
+use super::cleanup::{Cleanup, Tail};
 use super::findings::{Findings, Tally};
 use super::reader::{Entry, View};
 use crate::Result;
@@ -23,6 +23,7 @@ pub(super) const MAX_KEYS: usize = 1_000_000;
 const MAX_CATCH_UPS: usize = 8;
 
 const RETENTION: &str = "records that one side has deleted from the start of its log";
+const SIZE_ESTIMATE: &str = "records that retention.bytes has deleted, judging by the estimated size before compaction";
 const REWRITTEN: &str = "keys that were written again after the compared offsets";
 const KEYLESS: &str = "records without a key, which compaction removes";
 const OPEN_TRANSACTION: &str = "records behind an open transaction";
@@ -313,27 +314,38 @@ impl<L: Log> Partition<'_, L> {
         Ok(())
     }
 
-    /// Returns whether retention explains that the copy starts after `offset`, whose record has not expired.
-    async fn is_due(&self, offset: i64) -> Result<bool> {
-        let Self { source, copy, .. } = self;
+    /// Returns the reason to skip the records up to `offset`, which the copy has deleted before they expired.
+    async fn explain_deletion(&self, offset: i64) -> Result<Option<&'static str>> {
         // A mirror repeats the source's deletions, also of records that were read a moment ago.
-        if offset < source.log.offset(Bound::Start).await? {
-            return Ok(true);
+        let source_has_deleted = async || Result::<_>::Ok(offset < self.source.log.offset(Bound::Start).await?);
+        if source_has_deleted().await? {
+            return Ok(Some(RETENTION));
         }
-        let Some(mut tail) = self.rules.cleanup.tail_after(offset) else { return Ok(false) };
+        let Some(mut tail) = self.rules.cleanup.tail_after(offset) else { return Ok(None) };
+        self.measure(&mut tail, offset).await?;
+        // Such a deletion may also have shortened the tail while it was measured.
+        if tail.is_large() || source_has_deleted().await? {
+            return Ok(Some(RETENTION));
+        }
+        Ok(tail.is_large_by_estimate().then_some(SIZE_ESTIMATE))
+    }
+
+    /// Counts the batches after `offset`: the source's up to the copy's start, and then the copy's.
+    async fn measure(&self, tail: &mut Tail, offset: i64) -> Result<()> {
+        let Self { source, copy, .. } = self;
         let served = |view: &View<'_, L>, end: i64| view.stuck.get().map_or(end, |(stuck, _)| end.min(*stuck));
         // Retention by time may have deleted the beginning of the tail.
         tail.read(source.log, offset..served(source, source.end.min(copy.start.get()))).await?;
         let mut from = copy.start.get();
         for _ in 0..MAX_CATCH_UPS {
             let end = served(copy, copy.log.offset(Bound::HighWatermark).await?);
-            if tail.reaches_limit() || end <= from {
+            if tail.is_large() || end <= from {
                 break;
             }
             tail.read(copy.log, from..end).await?;
             from = end;
         }
-        Ok(tail.reaches_limit())
+        Ok(())
     }
 
     /// Describes where the copy's consumers stick, unless the source's get no further.
@@ -379,8 +391,8 @@ impl<L: Log> Partition<'_, L> {
         outcome.differences.extend(records.texts("record"));
         outcome.differences.extend(last_values.texts("last value"));
         if let Some(last) = deleted.last() {
-            if self.is_due(last).await? {
-                outcome.skipped.insert(RETENTION);
+            if let Some(reason) = self.explain_deletion(last).await? {
+                outcome.skipped.insert(reason);
             } else {
                 let start = format!("the log starts at offset {}", self.copy.start.get());
                 outcome.differences.push(Pair { source: deleted.text("record"), copy: Some(start) });

@@ -210,11 +210,17 @@ fn a_size_limit_excuses_only_records_that_so_many_bytes_follow() {
         // Retention goes on while the tail is counted.
         let moving = "x b=1 c=1 > x b=1 c=1 > x x x d=1 e=1";
         check_dense(&Rules { is_following: true, ..*two }, "a=1@99 b=1 c=1", moving, &[]);
+        // The source deletes the record while the tail is counted.
+        let deleting = "a=1@99 b=1 c=1 > ".repeat(4) + "x x c=1";
+        check_dense(&with(limit(3 * BATCH_BYTES)), &deleting, "x x c=1", &[]);
     }
     let two = Cleanup { retention_bytes: Some(2 * BATCH_BYTES), ..DELETE };
     check_dense(&with(two), "a=1 b=1 c=1 d=1 e=1", "x b=1 - d=1 e=1", &["1 record at offset 2 | -"]);
     // Only a cleaner can have shrunk the tail since.
-    check_dense(&with(Cleanup { compacts: true, ..two }), "a=1 b=1 b=2", "x - b=2", &[]);
+    let both = &with(Cleanup { compacts: true, ..two });
+    check_dense(both, "a=1 b=1 b=2", "x - b=2", &[]);
+    assert_eq!(run(both, "a=1 - b=2", "x - b=2", 1).skipped, [SIZE_ESTIMATE].into());
+    check_dense(both, "a=1 b=2", "x b=2", &[FIRST_IS_DELETED]);
     check_dense(&with(two), "a=1 - b=2", "x - b=2", &[FIRST_IS_DELETED]);
     check_dense(
         &with(Cleanup { deletes: false, compacts: true, ..two }),
