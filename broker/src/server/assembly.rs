@@ -13,6 +13,7 @@ pub mod error;
 mod format_marker;
 mod hosts;
 mod http;
+mod inodes;
 mod keys;
 mod listeners;
 mod mirrors;

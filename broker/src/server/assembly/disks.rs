@@ -11,11 +11,12 @@ use goatq_runtime::threads::background::Background;
 use goatq_runtime::threads::offload::Offload;
 use goatq_runtime::threads::workers::Workers;
 use goatq_storage::log_dir::LogDir;
+use parking_lot::Mutex;
 
 use super::device::Device;
 use super::start::StartupContext;
 use super::storage::OpenDirs;
-use super::{ballast, private_tmp, slow_disk};
+use super::{ballast, inodes, private_tmp, slow_disk};
 
 /// Starts watching, and returns the thread that does it.
 pub(super) fn start(starting: &StartupContext, dirs: &OpenDirs, workers: &Arc<Workers>) -> Background {
@@ -23,7 +24,9 @@ pub(super) fn start(starting: &StartupContext, dirs: &OpenDirs, workers: &Arc<Wo
     for dir in dirs.all() {
         background.spawn(ballast::restore(dir, starting.config.current(), starting.offload));
     }
+    let node_id = starting.config.current().identity.node_id;
     let temporary = Arc::new(OnceLock::new());
+    let few_inodes = Arc::new(Mutex::new(Vec::new()));
     if starting.offload == Offload::Threads {
         let config = starting.config.clone();
         let found = temporary.clone();
@@ -32,6 +35,8 @@ pub(super) fn start(starting: &StartupContext, dirs: &OpenDirs, workers: &Arc<Wo
             found.get_or_init(|| private_tmp::problems(&config));
         }));
         background = background.on_thread("disk-watch");
+        let paths = dirs.all().iter().map(|dir| dir.path().to_owned()).collect();
+        background.spawn(inodes::watch(node_id, paths, few_inodes.clone()));
         if !starting.config.stall_timeout().is_zero() {
             for dir in dirs.all() {
                 background.spawn(slow_disk::watch(dir, starting.offload));
@@ -41,7 +46,7 @@ pub(super) fn start(starting: &StartupContext, dirs: &OpenDirs, workers: &Arc<Wo
     let threads = (background.clone(), starting.offload);
     let mut watch = StallWatch::new(dirs.all(), starting.config.stall_timeout(), workers.clone(), threads);
     let mut devices: Vec<_> = dirs.all().iter().map(|dir| Device::of(dir.path(), starting.offload)).collect();
-    let (node_id, health, dirs) = (starting.config.current().identity.node_id, starting.health.clone(), dirs.clone());
+    let (health, dirs) = (starting.health.clone(), dirs.clone());
     background.spawn(async move {
         loop {
             tokio::time::sleep(SAMPLE_INTERVAL).await;
@@ -49,6 +54,7 @@ pub(super) fn start(starting: &StartupContext, dirs: &OpenDirs, workers: &Arc<Wo
             watch.sample(&are_busy);
             let mut problems = problems(node_id, &dirs, &watch);
             problems.extend(temporary.get().into_iter().flatten().cloned());
+            problems.extend(few_inodes.lock().iter().cloned());
             health.set_problems("disks", problems);
         }
     });
