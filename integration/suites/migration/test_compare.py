@@ -19,7 +19,6 @@ from launcher import TIMEOUT_S, Cluster, KafkaNode, environment, goatq_binary, u
 MIB = 1 << 20
 DAY_MS = 86_400_000
 RETENTION = "records that one side has deleted from the start of its log"
-SIZE_ESTIMATE = "records that retention.bytes has deleted, judging by the estimated size before compaction"
 SHARED = {
     "log.initial.task.delay.ms": 0,
     "log.retention.check.interval.ms": 250,
@@ -266,8 +265,7 @@ def test_cleanup_with_smaller_segments_is_no_difference(move: Move) -> None:
     assert [first_offset(move.kafka, topic) for topic in [*deleting, "kept-compacted"]] == [0] * 5
     report = move.compare()
     assert report["differences"] == []
-    assert report["skipped"][RETENTION] == ["kept-size-0", "kept-tiered-0", "kept-time-0"]
-    assert report["skipped"][SIZE_ESTIMATE] == ["kept-both-0"]
+    assert report["skipped"][RETENTION] == [f"{topic}-0" for topic in deleting]
     # This leaves a little less than the limit.
     for topic in ("kept-size", "kept-tiered"):
         move.trim(topic, "400")

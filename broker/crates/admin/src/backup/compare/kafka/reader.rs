@@ -48,6 +48,11 @@ impl<'a, L: Log> View<'a, L> {
         Ok(Self { log, is_registry, start, stable, high_watermark, end, markers, stuck: OnceCell::new() })
     }
 
+    /// Lowers `end` to the offset that consumers cannot pass.
+    pub(super) fn served(&self, end: i64) -> i64 {
+        self.stuck.get().map_or(end, |(stuck, _)| end.min(*stuck))
+    }
+
     /// Fetches committed batches.
     async fn fetch(&self, offset: i64) -> Result<Fetched> {
         if !(self.stable..self.end).contains(&offset) {

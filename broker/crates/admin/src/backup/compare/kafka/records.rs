@@ -184,21 +184,10 @@ impl<L: Log> Partition<'_, L> {
         match found {
             Pair { source: None, .. } => true,
             Pair { copy: None, .. } => {
-                cleanup.may_compact(entry.timestamp, (self.rules.now_ms)())
-                    && (entry.offset >= self.copy.start.get() || (cleanup.deletes && entry.key.is_some()))
+                cleanup.compacts && (entry.offset >= self.copy.start.get() || (cleanup.deletes && entry.key.is_some()))
             }
             _ => entry.key.is_some(),
         }
-    }
-
-    /// Returns the source's record. A tombstone that the copy lacks too early counts as a value, because a consumer
-    /// that has read the key's earlier value still needs it.
-    fn in_source(&self, found: Pair<Option<Entry>>) -> Option<Entry> {
-        let mut entry = found.source?;
-        if entry.is_tombstone && found.copy.is_none() {
-            entry.is_tombstone = self.rules.cleanup.may_drop_tombstone(entry.timestamp, (self.rules.now_ms)());
-        }
-        Some(entry)
     }
 
     fn compare_record(&self, entry: Entry, found: Pair<Option<Entry>>, findings: &mut Findings) {
@@ -237,10 +226,9 @@ impl<L: Log> Partition<'_, L> {
                 return findings.last_values.add(Some(entry.offset), Some(entry.offset));
             }
             // Values wait for the second reading. A cleaner may remove a tombstone before that reading reaches it.
-            let source = self.in_source(found);
             let suspect = suspects.entry(key).or_default();
-            suspect.is_lacking = source.is_some_and(|it| !it.is_tombstone);
-            suspect.last.source.update(source.filter(|it| it.is_tombstone));
+            suspect.is_lacking = found.source.is_some_and(|it| !it.is_tombstone);
+            suspect.last.source.update(found.source.filter(|it| it.is_tombstone));
             suspect.last.copy.update(found.copy.filter(|it| it.is_tombstone));
             if suspects.len() > self.rules.max_keys {
                 next_key = suspects.pop_last().map(|(key, _)| key);
@@ -271,7 +259,7 @@ impl<L: Log> Partition<'_, L> {
             if self.is_retention(entry, found) {
                 *last = Pair::default();
             } else {
-                last.source.update(self.in_source(found));
+                last.source.update(found.source);
                 last.copy.update(found.copy);
             }
         })
@@ -322,9 +310,14 @@ impl<L: Log> Partition<'_, L> {
             return Ok(Some(RETENTION));
         }
         let Some(mut tail) = self.rules.cleanup.tail_after(offset) else { return Ok(None) };
+        let mut in_source = tail;
         self.measure(&mut tail, offset).await?;
+        if self.rules.cleanup.compacts && !tail.is_large() {
+            // The source may still have what the copy's cleaner has removed since.
+            in_source.read(self.source.log, offset..self.source.served(self.end)).await?;
+        }
         // Such a deletion may also have shortened the tail while it was measured.
-        if tail.is_large() || source_has_deleted().await? {
+        if tail.is_large() || in_source.is_large() || source_has_deleted().await? {
             return Ok(Some(RETENTION));
         }
         Ok(tail.is_large_by_estimate().then_some(SIZE_ESTIMATE))
@@ -333,12 +326,11 @@ impl<L: Log> Partition<'_, L> {
     /// Counts the batches after `offset`: the source's up to the copy's start, and then the copy's.
     async fn measure(&self, tail: &mut Tail, offset: i64) -> Result<()> {
         let Self { source, copy, .. } = self;
-        let served = |view: &View<'_, L>, end: i64| view.stuck.get().map_or(end, |(stuck, _)| end.min(*stuck));
         // Retention by time may have deleted the beginning of the tail.
-        tail.read(source.log, offset..served(source, source.end.min(copy.start.get()))).await?;
+        tail.read(source.log, offset..source.served(source.end.min(copy.start.get()))).await?;
         let mut from = copy.start.get();
         for _ in 0..MAX_CATCH_UPS {
-            let end = served(copy, copy.log.offset(Bound::HighWatermark).await?);
+            let end = copy.served(copy.log.offset(Bound::HighWatermark).await?);
             if tail.is_large() || end <= from {
                 break;
             }

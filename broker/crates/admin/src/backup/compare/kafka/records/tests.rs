@@ -67,14 +67,7 @@ fn batch(base_offset: i64, word: &str) -> Option<Batch> {
 
 /// The size of the batch `a=1`.
 const BATCH_BYTES: u64 = 70;
-const DELETE: Cleanup = Cleanup {
-    deletes: true,
-    retention_ms: None,
-    retention_bytes: None,
-    compacts: false,
-    min_compaction_lag_ms: 0,
-    delete_retention_ms: 0,
-};
+const DELETE: Cleanup = Cleanup { deletes: true, retention_ms: None, retention_bytes: None, compacts: false };
 const COMPACT: Cleanup = Cleanup { deletes: false, compacts: true, ..DELETE };
 const PLAIN: Rules<'static> = Rules {
     source_compacts: false,
@@ -161,7 +154,7 @@ fn a_cleaner_may_use_records_beyond_the_compared_offsets() {
     check(&following, "- b=1 a=2 > - b=1 a=2 > - b=1 - a=3 > - b=1 - - a=4", "a=1 b=1", &[]);
     check(&following, "a=1 b=1 b=2", "- -", &["2 last values at offsets 0 to 1 | -"]);
     // The copy has got the tombstone meanwhile, and removed that too.
-    check(&following, "a=1 b=1 a=", "a=1 b=1 > a=1 - -", &[]);
+    check(&following, "a=1 b=1 b=", "a=1 b=1 > a=1 - -", &[]);
     assert_eq!(run(&following, "- a=2", "a=1", 1).skipped, [REWRITTEN].into());
 }
 
@@ -219,6 +212,10 @@ fn a_size_limit_excuses_only_records_that_so_many_bytes_follow() {
     // Only a cleaner can have shrunk the tail since.
     let both = &with(Cleanup { compacts: true, ..two });
     check_dense(both, "a=1 b=1 b=2", "x - b=2", &[]);
+    assert_eq!(run(both, "a=1 b=1 b=2", "x - b=2", 1).skipped, [RETENTION].into());
+    // However many offsets are empty, a log under half of the limit is no evidence.
+    let larger = &with(Cleanup { retention_bytes: Some(2 * BATCH_BYTES + 2), ..both.cleanup });
+    check_dense(larger, "a=1 - - - - - b=2", "x - - - - - b=2", &[FIRST_IS_DELETED]);
     assert_eq!(run(both, "a=1 - b=2", "x - b=2", 1).skipped, [SIZE_ESTIMATE].into());
     check_dense(both, "a=1 b=2", "x b=2", &[FIRST_IS_DELETED]);
     check_dense(&with(two), "a=1 - b=2", "x - b=2", &[FIRST_IS_DELETED]);
@@ -236,21 +233,15 @@ fn compaction_excuses_only_what_the_copys_cleaner_can_have_removed() {
     check(&Rules { source_compacts: true, ..PLAIN }, "a=1 a=2", "- a=2", &[first]);
     check(&Rules { source_compacts: true, ..PLAIN }, "- a=2", "a=1 a=2", &[]);
     check(&Rules { source_compacts: false, ..COMPACTED }, "a=1 a=2", "- a=2", &[]);
-    let lagging = with(Cleanup { min_compaction_lag_ms: 50, ..COMPACT });
-    check(&lagging, "a=1@50 a=2", "- a=2", &[]);
-    check(&lagging, "a=1@51 a=2", "- a=2", &[first]);
     check(&COMPACTED, "a=1 a=2", "x a=2", &[FIRST_IS_DELETED]);
     check(&with(Cleanup { deletes: true, ..COMPACT }), "a=1 a=2", "x a=2", &[]);
 }
 
 #[test]
-fn a_tombstone_counts_for_its_retention() {
-    let rules = with(Cleanup { delete_retention_ms: 50, ..COMPACT });
-    check(&rules, "a=1 a=@50", "- -", &[]);
-    check(&rules, "a=1 a=@51", "- -", &["1 last value at offset 1 | -"]);
-    check(&rules, "a=1 a=@51", "- a=@51", &[]);
-    check(&rules, "a=@51 a=1", "- a=1", &[]);
-    check(&rules, "- -", "a=1 a=@51", &[]);
+fn a_lost_tombstone_differs_only_if_the_key_keeps_a_value() {
+    // Timestamps and today's configs do not tell when a cleaner has run.
+    check(&COMPACTED, "a=1@999 a=@999", "- -", &[]);
+    check(&COMPACTED, "a=1 a=", "a=1 -", &["- | 1 last value at offset 0"]);
 }
 
 #[test]
