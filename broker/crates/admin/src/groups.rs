@@ -247,6 +247,17 @@ impl Admin {
         })
     }
 
+    /// Describes the share groups among `names`. Leaves out a name that it cannot look up, and does not retry.
+    pub async fn share_groups_among(&self, names: &[String]) -> Vec<Group> {
+        let find = async || self.listings(self.coordinators(names).await?).await;
+        let mut listings = Vec::from_iter(find().await.unwrap_or_default().into_values());
+        listings.retain(|listing| listing.group_type == GroupType::Share && names.contains(&listing.name));
+        if listings.is_empty() {
+            return Vec::new();
+        }
+        Box::pin(self.describe_groups(listings)).await.unwrap_or_default()
+    }
+
     pub(crate) async fn describe_groups(&self, listings: Vec<GroupListing>) -> Result<Vec<Group>> {
         let mut batches: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for listing in listings {

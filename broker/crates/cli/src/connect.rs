@@ -331,7 +331,8 @@ impl ClientArgs {
 
     /// Prints a line for people. With `--json` it goes to standard error.
     pub(crate) fn note(&self, text: impl Display) {
-        let text = escape_overrides(&text.to_string());
+        let text = text.to_string();
+        let text = if self.json || io::stdout().is_terminal() { escape_overrides(&text) } else { text };
         if self.json { eprintln!("{text}") } else { println!("{text}") }
     }
 

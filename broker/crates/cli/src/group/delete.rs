@@ -29,18 +29,15 @@ pub struct Delete {
 impl Delete {
     pub(super) async fn run(&self, admin: &Admin, args: &ClientArgs) -> anyhow::Result<ExitCode> {
         let names = Names::new("group", &self.groups, self.regex)?;
-        let mut found = Vec::new();
-        if !self.if_exists {
-            found = find(admin, &names).await?;
+        let found = if !self.if_exists {
+            find(admin, &names).await?
         } else if self.regex || self.dry_run {
-            found = admin.groups_where(&|name| names.selects(name)).await?;
+            let found = admin.groups_where(&|name| names.selects(name)).await?;
             names.check_matches(found.iter().map(|group| &group.listing.name), false)?;
+            found
         } else {
-            for name in &self.groups {
-                // The deletion reports a failure.
-                found.extend(admin.groups(Some(std::slice::from_ref(name))).await.unwrap_or_default());
-            }
-        }
+            admin.share_groups_among(&self.groups).await
+        };
         for (name, jobs) in admin.waiting_jobs(&found).await {
             let jobs = jobs.map_or("an unknown number of waiting jobs".to_owned(), |jobs| count(jobs, "waiting job"));
             warn(&format!("group {name} is a queue with {jobs}"));

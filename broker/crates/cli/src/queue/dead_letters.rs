@@ -23,15 +23,15 @@ pub struct DeadLetters {
 
 impl DeadLetters {
     pub(super) async fn run(&self, admin: &Admin, args: &ClientArgs) -> anyhow::Result<ExitCode> {
-        let page = admin.dead_letters(&self.queue, self.before).await?;
-        let status = args.finish(&page, || table(&page));
-        for DeadLetter { record, transaction, .. } in &page.letters {
-            if let Some(transaction) = transaction {
+        let mut page = admin.dead_letters(&self.queue, self.before).await?;
+        for DeadLetter { record, transaction, .. } in &mut page.letters {
+            // The mark stays out of the output that scripts read.
+            if let Some(transaction) = transaction.take() {
                 let place = format!("partition {}, offset {}", record.partition, record.offset);
                 warn(&format!("the job in the dead letter at {place} {}", transaction.predicate()));
             }
         }
-        status
+        args.finish(&page, || table(&page))
     }
 }
 
