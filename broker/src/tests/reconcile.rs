@@ -12,15 +12,23 @@ use goatq_controller::record::PartitionChangeRecord;
 use goatq_controller::replay::replay;
 use goatq_partition::directories::LogLocation;
 use goatq_protocol::Uuid;
+use goatq_runtime::clock::SystemClock;
+use goatq_storage::commit::group_commit::NoListener;
+use goatq_storage::config::LogConfig;
 use goatq_storage::io::sim::SimDisk;
+use goatq_storage::log_dir::LogRequest;
 use parking_lot::Mutex;
 
 use crate::server::assembly::RunningNode;
-use crate::server::assembly::testing::started;
+use crate::server::assembly::testing::started_with;
 
 async fn start() -> (RunningNode, Reconciler) {
-    let settings = [("log.dirs", "/a"), ("listeners", "PLAINTEXT://127.0.0.1:0"), ("log.dir.reserve.bytes", "0")];
-    let running = started(&settings, Arc::new(SimDisk::new(1))).await;
+    start_on(SimDisk::new(1), "/a", 1).await
+}
+
+async fn start_on(disk: SimDisk, dirs: &str, seed: u8) -> (RunningNode, Reconciler) {
+    let settings = [("log.dirs", dirs), ("listeners", "PLAINTEXT://127.0.0.1:0"), ("log.dir.reserve.bytes", "0")];
+    let running = started_with(&settings, Arc::new(disk), Arc::new(SystemClock::new()), seed).await;
     let node = running.node();
     let reconciler = Reconciler {
         node_id: node.id,
@@ -73,4 +81,44 @@ async fn a_missing_folder_blocks_its_name_unless_it_was_never_created() {
         assert_eq!(reconciler.awaits_rename(&key), !newly_created);
     }
     running.shutdown().await;
+}
+
+/// The log may have moved to the disk that the new one replaces, just before the broker could report that.
+#[tokio::test(flavor = "multi_thread")]
+async fn beside_a_new_directory_an_eligible_replica_without_a_folder_reports_a_loss() {
+    let (other, _) = start().await;
+    let topic = NewTopic { partitions: 2, replication_factor: 1, ..NewTopic::named("t") };
+    other.node().submit(CreateTopics { topics: vec![topic], validate_only: false }).await.unwrap();
+    let created = other.node().applied.watch().wait_for(|image| !image.topics.is_empty()).await.unwrap().clone();
+    other.shutdown().await;
+    let topic_id = created.topics.id_of("t").unwrap();
+
+    for (dirs, expected) in [("/a", [false, false]), ("/a,/b", [true, false])] {
+        let disk = SimDisk::new(2);
+        start_on(disk.clone(), "/a", 2).await.0.shutdown().await;
+        let (running, reconciler) = start_on(disk.restart(), dirs, 3).await;
+        let (id, dir) = (running.node().id, &reconciler.directories.open()[0]);
+        let mut image = MetadataImage::clone(&created);
+        for (partition_id, elr) in [(0, vec![id]), (1, vec![])] {
+            let change = PartitionChangeRecord {
+                topic_id,
+                partition_id,
+                leader: id + 1,
+                replicas: Some(vec![id, id + 1]),
+                directories: Some(vec![dir.directory_id(), Uuid::ZERO]),
+                isr: Some(vec![id + 1]),
+                elr: Some(elr),
+                ..Default::default()
+            };
+            replay(&mut image, &change.into()).unwrap();
+        }
+        reconciler.adopt(Transition { before: &image, after: &image });
+        let reports_loss = |partition| {
+            let (topic, config, listener) = ("t".to_owned(), LogConfig::default(), Arc::new(NoListener));
+            let request = LogRequest { topic, partition, topic_id: Some(topic_id), config, listener };
+            dir.open_log(request, 0).unwrap().loss().is_some()
+        };
+        assert_eq!([0, 1].map(reports_loss), expected, "{dirs}");
+        running.shutdown().await;
+    }
 }

@@ -19,6 +19,7 @@ use goatq_controller::entropy::Entropy;
 use goatq_controller::image::{MetadataImage, PartitionImage};
 use goatq_controller::planted::Planted;
 use goatq_partition::directories::{Directories, LogLocation, ReplicaName};
+use goatq_partition::replication::log_end::is_eligible;
 use goatq_protocol::Uuid;
 use goatq_runtime::clock::Clock;
 use goatq_storage::log_dir::{FoundPartition, LogDir, LogFolder};
@@ -55,7 +56,7 @@ pub struct Reconciler {
 
 impl Reconciler {
     /// Matches the folders found at start-up with the metadata. `images.before` is what the node had on its own disk.
-    pub(super) fn adopt(&self, images: Transition<'_>) {
+    pub fn adopt(&self, images: Transition<'_>) {
         let dirs = self.directories.open();
         let mut copies: BTreeMap<ReplicaName, Vec<(usize, &FoundPartition, &PartitionImage)>> = BTreeMap::new();
         for (at, dir) in dirs.iter().enumerate() {
@@ -124,12 +125,16 @@ impl Reconciler {
         }
     }
 
-    /// Applies rule 5 to the directories whose checkpoints cannot tell which logs they had.
+    /// Applies rule 5 where the checkpoints cannot tell which logs a directory had. They may be lost. Or a log has moved
+    /// to a directory that is gone, and the controller never learned of the move.
     fn suspect_unlisted(&self, image: &MetadataImage, is_found: impl Fn(&ReplicaName) -> bool) {
-        for dir in self.directories.open().iter().filter(|dir| dir.has_lost_recovery_points()) {
+        let dirs = self.directories.open();
+        let may_lack_dir = !self.directories.failed().is_empty() || dirs.iter().any(|dir| dir.is_new());
+        for dir in dirs.iter().filter(|dir| dir.has_lost_recovery_points() || (may_lack_dir && !dir.is_new())) {
             for topic in image.topics.all() {
                 for (index, assigned) in (0..).zip(&topic.partitions) {
-                    if !is_found(&(topic.name.clone(), index)) {
+                    let matters = dir.has_lost_recovery_points() || is_eligible(assigned, self.node_id);
+                    if matters && !is_found(&(topic.name.clone(), index)) {
                         self.suspect_vanished(dir, &topic.name, index, assigned);
                     }
                 }
