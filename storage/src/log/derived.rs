@@ -228,7 +228,11 @@ impl Log {
         }
         let end = if audit.was_sealed { self.state.lock().end_of(segment) } else { audit.next_offset };
         let needs_scan = audit.has_aborts || !content.is_empty();
-        let scan = if needs_scan { Some(self.scan_txns(segment.base_offset..end)?) } else { None };
+        // The snapshots that a move has written do not know the transactions that began before the copied batches.
+        let first = self.state.lock().first_base_offset();
+        let begins_earlier = txn::decode_all(&content).any(|txn| txn.first_offset < first);
+        let from = if begins_earlier { first } else { segment.base_offset };
+        let scan = if needs_scan { Some(self.scan_txns(from..end)?) } else { None };
         let _structure = self.structure.lock();
         let state = self.state.lock();
         if !self.is_unchanged(&state, audit) || state.producers.missed_from.is_some() {
@@ -281,7 +285,7 @@ impl Log {
         let mut scan = verified.map_or_else(|| TxnScan::new(first), |scan| *scan);
         let snapshots: Vec<i64> = self.state.lock().snapshots.range(..=offsets.start).rev().copied().collect();
         let from = scan.offsets.end;
-        for offset in snapshots.into_iter().take_while(|offset| *offset >= from) {
+        for offset in snapshots.into_iter().take_while(|offset| *offset >= from && *offset > first) {
             let disk = self.resources.disk().as_ref();
             if let Some(producers) = files::read_snapshot(disk, &self.dir, offset, &mut LoadPermit::default())? {
                 let open = producers.iter().filter_map(|(id, producer)| Some((id, producer.txn_first_offset?)));

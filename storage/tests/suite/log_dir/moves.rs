@@ -8,7 +8,10 @@ use std::{
     },
 };
 
-use goatq_protocol::{Uuid, record::split};
+use goatq_protocol::{
+    Uuid,
+    record::{BatchOptions, control::EndTxnMarker, split},
+};
 use goatq_storage::{
     io::{Disk, sim::SimDisk},
     log::{AppendOptions, Log, Origin},
@@ -153,4 +156,34 @@ fn a_move_keeps_the_first_dirty_offset_and_the_producers_of_deleted_batches() {
     let moved = dirs[1].open_log(request("t", 0), 0).unwrap();
     assert_eq!(moved.first_dirty_offset(), 3);
     assert_eq!(moved.last_batch_offset(7), Some(0));
+}
+
+#[test]
+fn a_transaction_that_began_before_the_copied_batches_is_no_damage() {
+    let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
+    let dirs = open_both(&disk);
+    let log = dirs[0].open_log(request("t", 0), 0).unwrap();
+    let append =
+        |log: &Log, batch, origin| log.append(vec![batch], AppendOptions { leader_epoch: 0, origin, now_ms: 0 });
+    for base_sequence in 0..2 {
+        let options = BatchOptions {
+            producer_id: 7,
+            producer_epoch: 0,
+            base_sequence,
+            transactional: true,
+            ..Default::default()
+        };
+        append(&log, crate::bench::batch(options, 1, &[(Some("key"), Some("value"))]), Origin::Client).unwrap();
+    }
+    log.advance_start_offset(1, 2).unwrap();
+    let future = dirs[1].begin_future(request("t", 0), Uuid([5; 16]), 0).unwrap();
+    future.log().truncate_fully_and_start_at(1).unwrap();
+    future.log().checkpoint(0).unwrap();
+    copy(&log, future.log());
+    future.log().inherit_state(&log);
+    let moved = dirs[1].promote_future(&future, 1, request("t", 0), 0).unwrap();
+    let abort = EndTxnMarker { committed: false, coordinator_epoch: 0 }.to_batch(7, 0, 1).unwrap();
+    append(&moved, abort, Origin::Coordinator).unwrap();
+    moved.checkpoint(0).unwrap();
+    assert!(!moved.verify_indexes(1).unwrap(), "the index is right");
 }
