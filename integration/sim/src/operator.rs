@@ -22,10 +22,12 @@ pub use files::{FILE_ACTION_COUNT, run_files};
 pub use scripts::{SCRIPT_COUNT, run_script};
 
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use goatq_storage::io::Disk;
 use goatq_storage::io::sim::SimDisk;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
@@ -219,6 +221,11 @@ impl Run {
             self.stop(&order);
             let held = Copies::read(&survivor.disk(), &self.acknowledged())?.served;
             self.note(&format!("cluster recover on {}", survivor.host));
+            // Simulated files have no times, so each of two clusters can take the other for the older one.
+            let superseded = Path::new(survivor.metadata_dir).join("__cluster_metadata-0/superseded");
+            if forked && survivor.disk().remove_file(&superseded).is_ok() {
+                self.note("the operator keeps the younger cluster");
+            }
             survivor.state.lock().operator.recover = true;
             self.start(&order[at..=at]);
             self.wait_until(HEALTHY_TIMEOUT, |_| survivor.is_serving() || survivor.refusal().is_some())?;
