@@ -154,7 +154,8 @@ test("direction overrides show as escapes, and stay in what is copied, edited an
   assert.equal(await lettersOnScreen(key), "abcdef");
   assert.deepEqual(await escapesIn(key), escapes);
   const value = tab.page.getByTitle("Show the record");
-  assert.equal(await value.locator("code").innerHTML(), ordinary);
+  assert.equal(await value.locator("code").textContent(), ordinary);
+  assert.equal(await value.locator("code *").count(), 0);
   assert.match(await lettersOnScreen(value), /בא/);
   await tab.screenshot("overrides");
   await value.click();

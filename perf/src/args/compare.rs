@@ -24,7 +24,7 @@ pub(crate) struct CompareArgs {
     /// substituted. If it exits with status 0, its last output line must list the process ids of the brokers it started
     #[arg(long)]
     pub(crate) start: Vec<Start>,
-    /// A running cluster, as name=NAME,bootstrap=HOST:PORT[,HOST:PORT]; may be repeated. Further fields: config=FILE for
+    /// A running cluster, as name=NAME,bootstrap=HOST:PORT,...; may be repeated. Further fields: config=FILE for
     /// its client properties in place of --command-config, pid=PID for each broker on this machine, and
     /// kind=goatq|kafka if a proxy hides which it is
     #[arg(long)]
