@@ -16,6 +16,7 @@ pub(super) struct Cleanup {
     pub(super) retention_ms: Option<i64>,
     pub(super) retention_bytes: Option<u64>,
     pub(super) compacts: bool,
+    pub(super) delete_retention_ms: i64,
 }
 
 impl Cleanup {
@@ -26,6 +27,7 @@ impl Cleanup {
             retention_ms: number("retention.ms").filter(|limit| *limit >= 0),
             retention_bytes: number("retention.bytes").and_then(|limit| limit.try_into().ok()),
             compacts: topic.has_policy("compact"),
+            delete_retention_ms: number("delete.retention.ms").unwrap_or(0),
         }
     }
 

@@ -184,7 +184,10 @@ impl<L: Log> Partition<'_, L> {
         match found {
             Pair { source: None, .. } => true,
             Pair { copy: None, .. } => {
-                cleanup.compacts && (entry.offset >= self.copy.start.get() || (cleanup.deletes && entry.key.is_some()))
+                let age_ms = (self.rules.now_ms)().saturating_sub(entry.timestamp);
+                let may_be_cleaned =
+                    entry.key.is_some() && (!entry.is_tombstone || age_ms >= cleanup.delete_retention_ms);
+                cleanup.compacts && (entry.offset >= self.copy.start.get() || (cleanup.deletes && may_be_cleaned))
             }
             _ => entry.key.is_some(),
         }

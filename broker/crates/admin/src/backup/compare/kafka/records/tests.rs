@@ -67,7 +67,8 @@ fn batch(base_offset: i64, word: &str) -> Option<Batch> {
 
 /// The size of the batch `a=1`.
 const BATCH_BYTES: u64 = 70;
-const DELETE: Cleanup = Cleanup { deletes: true, retention_ms: None, retention_bytes: None, compacts: false };
+const DELETE: Cleanup =
+    Cleanup { deletes: true, retention_ms: None, retention_bytes: None, compacts: false, delete_retention_ms: 50 };
 const COMPACT: Cleanup = Cleanup { deletes: false, compacts: true, ..DELETE };
 const PLAIN: Rules<'static> = Rules {
     source_compacts: false,
@@ -242,6 +243,13 @@ fn a_lost_tombstone_differs_only_if_the_key_keeps_a_value() {
     // Timestamps and today's configs do not tell when a cleaner has run.
     check(&COMPACTED, "a=1@999 a=@999", "- -", &[]);
     check(&COMPACTED, "a=1 a=", "a=1 -", &["- | 1 last value at offset 0"]);
+}
+
+#[test]
+fn a_tombstone_before_the_start_counts_for_its_retention() {
+    let rules = with(Cleanup { deletes: true, ..COMPACT });
+    check(&rules, "a=@50 b=1", "x b=1", &[]);
+    check(&rules, "a=@51 b=1", "x b=1", &[FIRST_IS_DELETED]);
 }
 
 #[test]
