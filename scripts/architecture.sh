@@ -21,15 +21,17 @@ if [ "$arch" != "$(uname -m)" ]; then
   export "CARGO_TARGET_${arch^^}_UNKNOWN_LINUX_GNU_RUNNER=${emulator[*]}"
 fi
 
+profile=${BUILD_PROFILE:-lto}
+
 # Builds what is shipped: build_release CARGO_OPTION...
 build_release() {
   require_build_tools
-  cargo build --locked --profile lto "$@" ${cross_target:+--target "$cross_target"}
+  cargo build --locked --profile "$profile" "$@" ${cross_target:+--target "$cross_target"}
 }
 
 # Sets `goatq`, if it is empty, to a release build. Sets `perf` to the goatq-perf beside it, or else to a release build.
 require_binaries() {
-  local release=${CARGO_TARGET_DIR:-target}/$cross_target/lto
+  local release=${CARGO_TARGET_DIR:-target}/$cross_target/$profile
   if [ -z "$goatq" ]; then
     build_release --package goatq-broker --package goatq-perf --bin goatq --bin goatq-perf
     goatq=$release/goatq

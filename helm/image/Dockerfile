@@ -19,6 +19,8 @@ COPY . .
 ARG SOURCE_COMMIT
 # The path of a binary in the build context, to use instead of compiling one. Put goatq-perf beside it.
 ARG PREBUILT
+# Cargo's profile. With lto, the binary is smaller and faster, and the build takes longer.
+ARG BUILD_PROFILE=release
 RUN set -e; if [ -z "$PREBUILT" ]; then ARCH=$TARGETARCH packaging/binary /out/goatq; else \
       install -D "$PREBUILT" /out/goatq; \
       install "$(dirname "$PREBUILT")/goatq-perf" /out || echo "warning: this image will have no goatq-perf"; \
