@@ -1,7 +1,7 @@
 //! Keeps tokens, key sets, keytabs and tickets current in the background. A login uses what the process holds, and
 //! waits only if that is not enough.
 //!
-//! Each [`Source`] has one [`task`], whose [`schedule`] says when to call it. Users with the same settings share both,
+//! Each `Source` has one `task`, whose `schedule` says when to call it. Users with the same settings share both,
 //! so a process requests one token for all its connections. No thread here keeps the process from exiting.
 
 mod schedule;
@@ -26,7 +26,7 @@ pub(super) const FILE_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a login waits for a file to be read again, before it uses the previous content.
 const REREAD_WAIT: Duration = Duration::from_millis(100);
 
-/// What a [`Source`] supplies.
+/// What a `Source` supplies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Credential {
     /// A client's bearer token.
