@@ -60,7 +60,7 @@ pub struct Redrive<'a> {
     pub totals: Totals,
     /// Names each invalid dead letter that the last step skipped, with the reason.
     pub skipped: Vec<String>,
-    /// Is told of each job that `read_committed` consumers have not got, before it is sent.
+    /// The redrive calls this with a warning before it sends a job from an aborted or open transaction.
     pub warn: Option<fn(&str)>,
 }
 

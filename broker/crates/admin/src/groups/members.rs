@@ -69,12 +69,7 @@ fn consumer(group: DescribedConsumerGroup) -> (String, Result<Vec<Member>>) {
         host: host(&member.client_host),
         assignment: described(member.assignment),
     });
-    (
-        group.group_id.to_string(),
-        check(group.error_code, group.error_message.as_deref())
-            .map_err(on_topic("Describe"))
-            .map(|()| members.collect()),
-    )
+    (group.group_id.to_string(), check_described(group.error_code, group.error_message).map(|()| members.collect()))
 }
 
 fn share(group: DescribedShareGroup) -> (String, Result<Vec<Member>>) {
@@ -85,12 +80,7 @@ fn share(group: DescribedShareGroup) -> (String, Result<Vec<Member>>) {
         host: host(&member.client_host),
         assignment: described(member.assignment),
     });
-    (
-        group.group_id.to_string(),
-        check(group.error_code, group.error_message.as_deref())
-            .map_err(on_topic("Describe"))
-            .map(|()| members.collect()),
-    )
+    (group.group_id.to_string(), check_described(group.error_code, group.error_message).map(|()| members.collect()))
 }
 
 /// A Streams member's assignment is shown as the input partitions of its active tasks.
@@ -111,15 +101,15 @@ fn streams(group: streams_group_describe::DescribedGroup) -> (String, Result<Vec
             assignment: assignment_of(inputs),
         }
     });
-    (
-        group.group_id.to_string(),
-        check(group.error_code, group.error_message.as_deref())
-            .map_err(on_topic("Describe"))
-            .map(|()| members.collect()),
-    )
+    (group.group_id.to_string(), check_described(group.error_code, group.error_message).map(|()| members.collect()))
 }
 
 /// Removes the slash that Java puts before an address.
+/// Only a user who may describe a group's topics gets its members.
+fn check_described(code: i16, message: Option<ByteString>) -> Result<()> {
+    check(code, message.as_deref()).map_err(on_topic("Describe"))
+}
+
 fn host(client_host: &str) -> String {
     client_host.trim_start_matches('/').to_owned()
 }

@@ -1,7 +1,6 @@
 //! Reads a partition from its leader, with a consumer's requests.
 
 use std::cell::Cell;
-use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -13,6 +12,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::backup::calls::Leaders;
 use crate::backup::{Meter, copy, failed, transient};
+use crate::consume::AbortedTransactions;
 use crate::error::{check_fetched, check_partition};
 use crate::{Admin, AdminError, Result, Target, check, offsets, single};
 
@@ -169,9 +169,7 @@ impl ClusterLog<'_> {
 
 /// Like a consumer, this trusts the broker's list of aborted transactions, so a wrong list shows as a difference.
 fn decode(data: PartitionData, offset: i64, read_committed: bool) -> Result<Fetched, BatchError> {
-    let mut aborted = data.aborted_transactions.unwrap_or_default();
-    aborted.sort_unstable_by_key(|transaction| std::cmp::Reverse(transaction.first_offset));
-    let mut aborting = BTreeSet::new();
+    let mut aborted = AbortedTransactions::new(data.aborted_transactions);
     let mut batches = Vec::new();
     let mut next = offset;
     for batch in split(&data.records.unwrap_or_default().into_bytes()) {
@@ -182,17 +180,12 @@ fn decode(data: PartitionData, offset: i64, read_committed: bool) -> Result<Fetc
         };
         batch.verify_crc()?;
         let header = batch.header();
-        while let Some(begun) = aborted.pop_if(|transaction| transaction.first_offset <= header.last_offset()) {
-            aborting.insert(begun.producer_id);
-        }
-        if header.is_control() {
-            aborting.remove(&header.producer_id);
-        }
+        let is_aborted = aborted.pass(header);
         if header.next_offset() <= next {
             continue;
         }
         next = header.next_offset();
-        let is_hidden = header.is_control() || (header.is_transactional() && aborting.contains(&header.producer_id));
+        let is_hidden = header.is_control() || is_aborted;
         if !(read_committed && is_hidden) {
             batches.push(batch);
         }
