@@ -37,6 +37,13 @@ export class Tab {
     return new Tab(page, node);
   }
 
+  static async openAsAdmin(browser: Browser, node: Node) {
+    const tab = await Tab.open(browser, node);
+    await tab.logIn("admin");
+    await tab.see("Brokers online");
+    return tab;
+  }
+
   /** Returns the open dialog, or else the page. */
   private get scope() {
     return this.page.locator("body, dialog[open]").last();

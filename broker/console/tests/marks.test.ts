@@ -66,9 +66,7 @@ before(async () => {
     "transaction.state.log.num.partitions": 1,
   });
   await command(node, "group", "list", "--wait", "1m");
-  tab = await Tab.open(browser, node);
-  await tab.logIn("admin");
-  await tab.see("Brokers online");
+  tab = await Tab.openAsAdmin(browser, node);
 });
 afterEach(() => assert.deepEqual(violations.splice(0), []));
 after(async () => {

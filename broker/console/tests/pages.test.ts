@@ -49,9 +49,7 @@ before(async () => {
   node = nodes[0];
   await eventually(() => createTopic("orders", 6));
   startTraffic();
-  tab = await Tab.open(browser, node);
-  await tab.logIn("admin");
-  await tab.see("Brokers online");
+  tab = await Tab.openAsAdmin(browser, node);
 });
 beforeEach(() => tab.go("no-such-page"));
 afterEach(() => assert.deepEqual(violations.splice(0), []));

@@ -37,9 +37,7 @@ before(async () => {
   browser = await launch();
   [node] = await startCluster(["broker,controller"], { "schema.registry.listener": "127.0.0.1:0" });
   await eventually(() => node.call("POST", "subject?name=name", { schema_type: "AVRO", schema: `"string"` }));
-  tab = await Tab.open(browser, node);
-  await tab.logIn("admin");
-  await tab.see("Brokers online");
+  tab = await Tab.openAsAdmin(browser, node);
 });
 afterEach(() => assert.deepEqual(violations.splice(0), []));
 after(async () => {

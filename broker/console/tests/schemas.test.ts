@@ -34,9 +34,7 @@ before(async () => {
   await register("orders-value", order([...FIELDS, quantity]), "-r", "Money=shared/money:1");
   await createTopic(node, "orders");
   await node.call("POST", "records?topic=orders", [{ value: ENCODED }]);
-  tab = await Tab.open(browser, node);
-  await tab.logIn("admin");
-  await tab.see("Brokers online");
+  tab = await Tab.openAsAdmin(browser, node);
 });
 afterEach(() => assert.deepEqual(violations.splice(0), []));
 after(async () => {

@@ -55,9 +55,7 @@ before(async () => {
     const records = Array.from({ length: 1000 }, (_, n) => event(first + n));
     await node.call("POST", "records?topic=events", records);
   }
-  tab = await Tab.open(browser, node);
-  await tab.logIn("admin");
-  await tab.see("Brokers online");
+  tab = await Tab.openAsAdmin(browser, node);
 });
 afterEach(() => assert.deepEqual(violations.splice(0), []));
 after(async () => {
