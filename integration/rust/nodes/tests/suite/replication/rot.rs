@@ -4,6 +4,7 @@
 use std::fs::OpenOptions;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use anyhow::Context;
 use goatq_integration::client;
@@ -13,7 +14,10 @@ use goatq_integration::node::Node;
 use goatq_integration::peer::Peer;
 use goatq_integration::workload::{Writer, read_all};
 use goatq_protocol::message::fetch::{FetchPartition, FetchRequest, FetchTopic};
+use goatq_protocol::record::split;
+use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 
+use crate::replication::lost_disks::goatq;
 use crate::replication::racks::RACKS;
 use crate::replication::support::{
     PARTITIONS, TOPIC, assert_replicas_equal, await_isr_size, cluster, metric, segments,
@@ -145,4 +149,58 @@ fn truncated_replica_logs_the_loss_and_catches_up() {
     await_isr_size(&cluster.nodes, 3);
     ledger.read_all(read_all(&client::config_of(&cluster.nodes), TOPIC, PARTITIONS).unwrap()).unwrap();
     assert_replicas_equal(&mut cluster);
+}
+
+/// Returns the position and base offset of each batch.
+fn batch_starts(segment: &Path) -> anyhow::Result<Vec<(u64, i64)>> {
+    let mut starts = Vec::new();
+    let mut position = 0;
+    for batch in split(&std::fs::read(segment)?.into()) {
+        let batch = batch?;
+        starts.push((position, batch.header().base_offset));
+        position += batch.size() as u64;
+    }
+    Ok(starts)
+}
+
+/// The moved batch passes every check, and leaves a hole of which the other replicas have no batch of its own.
+#[test]
+fn a_batch_that_has_moved_into_a_gap_of_compaction_is_copied_again() {
+    let mut cluster = Cluster::start_with(3, &["log.cleaner.backoff.ms=100", "log.initial.task.delay.ms=0"]).unwrap();
+    goatq(&cluster.nodes[0], "cluster wait --brokers 3");
+    let compacted = "-c cleanup.policy=compact -c segment.ms=1 -c min.cleanable.dirty.ratio=0";
+    goatq(&cluster.nodes[0], &format!("topic create {TOPIC} -p 1 -r 3 {compacted}"));
+    // Compaction would keep the empty batch of an idempotent producer.
+    let mut config = client::config_of(&cluster.nodes);
+    let producer: BaseProducer = config.set("enable.idempotence", "false").set("linger.ms", "200").create().unwrap();
+    for keys in [&["a"][..], &["b"], &["b", "c"], &["d"]] {
+        for key in keys {
+            producer.send(BaseRecord::to(TOPIC).key(*key).payload("value")).unwrap();
+        }
+        while producer.in_flight_count() > 0 {
+            producer.poll(Duration::from_millis(10));
+        }
+    }
+    let await_batches = |node: &Node| {
+        let first = || segments(&node.data(), 0).into_iter().next().context("no segment");
+        wait_until("the first segment has the batches 0 and 2", || {
+            let starts = batch_starts(&first()?)?;
+            anyhow::ensure!(matches!(starts[..], [(_, 0), (_, 2)]), "{starts:?}");
+            Ok(Some((first()?, starts[1].0)))
+        })
+    };
+    let found: Vec<_> = cluster.nodes.iter().map(|node| await_batches(node).unwrap()).collect();
+    let (segment, position) = &found[1];
+    assert!(cluster.node(VICTIM).terminate().unwrap().success());
+    let file = OpenOptions::new().write(true).open(segment).unwrap();
+    file.write_all_at(&1_i64.to_be_bytes(), *position).unwrap();
+    cluster.node(VICTIM).restart().unwrap();
+
+    wait_until("the replicas are intact", || {
+        let (is_intact, output) = crate::mirror::goatq(&cluster.nodes[0], "cluster verify");
+        anyhow::ensure!(is_intact, "{output}");
+        Ok(Some(()))
+    })
+    .unwrap();
+    await_batches(&cluster.nodes[1]).unwrap();
 }
