@@ -1,7 +1,8 @@
 //! Damage runs: the usual clients and faults, plus damaged files and faults that all nodes have at once.
 //!
 //! Every committed record keeps a good copy. It is on two replicas, and only one replica of a partition gets any kind
-//! of damage. A second one gets damage only in sealed segments whose records the third has.
+//! of damage. A second one gets damage only in sealed segments whose records the third has. In a majority run it gets
+//! none: recovery truncates a log at damage above its recovery point, and the third may not have synced what follows.
 
 pub(super) mod table;
 
@@ -104,7 +105,7 @@ impl Schedule {
             let copy = third.node.partitions().get(&key.0, key.1)?;
             let has_copy = copy.high_watermark().min(copy.log().durable_end()) >= sealed_end;
             let is_sealed = matches!(file, File::OldestSegment | File::MiddleSegment);
-            if !has_copy || !is_sealed || (self.has_moves && key.0 == LOAD) {
+            if !has_copy || !is_sealed || simulation.majority.is_some() || (self.has_moves && key.0 == LOAD) {
                 return None;
             }
         }
