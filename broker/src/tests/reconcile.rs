@@ -8,7 +8,7 @@ use goatq_cluster::metadata::reconcile::{Reconciler, Transition};
 use goatq_controller::decide::topics::{CreateTopics, NewTopic};
 use goatq_controller::entropy::Entropy;
 use goatq_controller::image::MetadataImage;
-use goatq_controller::record::PartitionChangeRecord;
+use goatq_controller::record::{PartitionChangeRecord, PartitionRecord, RemoveTopicRecord, TopicRecord};
 use goatq_controller::replay::replay;
 use goatq_partition::directories::LogLocation;
 use goatq_protocol::Uuid;
@@ -119,6 +119,55 @@ async fn beside_a_new_directory_an_eligible_replica_without_a_folder_reports_a_l
             dir.open_log(request, 0).unwrap().loss().is_some()
         };
         assert_eq!([0, 1].map(reports_loss), expected, "{dirs}");
+        running.shutdown().await;
+    }
+}
+
+/// A node's metadata log can take a topic's deletion and its new creation while the node closes its logs.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_checkpoints_of_a_deleted_topics_log_prove_no_loss_of_its_successor() {
+    for is_deleted in [true, false] {
+        let disk = SimDisk::new(3);
+        let (first, _) = start_on(disk.clone(), "/a", 2).await;
+        let topic = NewTopic { partitions: 1, replication_factor: 1, ..NewTopic::named("t") };
+        first.node().submit(CreateTopics { topics: vec![topic], validate_only: false }).await.unwrap();
+        let created = first.node().applied.watch().wait_for(|image| !image.topics.is_empty()).await.unwrap().clone();
+        first.shutdown().await;
+        let (running, reconciler) = start_on(disk.restart(), "/a", 3).await;
+        let id = running.node().id;
+        let dir = &reconciler.directories.open()[0];
+        let former_id = created.topics.id_of("t").unwrap();
+        running.node().partitions.remove(former_id, 0).unwrap();
+        assert!(dir.high_watermark("t", 0).is_some());
+
+        let mut image = MetadataImage::default();
+        if is_deleted {
+            image = MetadataImage::clone(&created);
+            replay(&mut image, &RemoveTopicRecord { topic_id: former_id }.into()).unwrap();
+        }
+        let topic_id = Uuid::from_u128(1 << 80);
+        replay(&mut image, &TopicRecord { name: "t".into(), topic_id }.into()).unwrap();
+        let partition = PartitionRecord {
+            topic_id,
+            replicas: vec![id + 1, id],
+            directories: vec![Uuid::ZERO; 2],
+            isr: vec![id + 1],
+            leader: id + 1,
+            ..Default::default()
+        };
+        replay(&mut image, &partition.into()).unwrap();
+        reconciler.adopt(Transition { before: &image, after: &image });
+
+        assert_eq!(dir.quarantined().len(), 1);
+        assert_eq!(dir.high_watermark("t", 0).is_none(), is_deleted);
+        let request = LogRequest {
+            topic: "t".to_owned(),
+            partition: 0,
+            topic_id: Some(topic_id),
+            config: LogConfig::default(),
+            listener: Arc::new(NoListener),
+        };
+        assert!(dir.open_log(request, 0).unwrap().loss().is_some(), "the folder may have replaced the successor's");
         running.shutdown().await;
     }
 }

@@ -84,7 +84,11 @@ impl Reconciler {
                     }
                     Some(assigned) => {
                         let displaced = *topic_id != earlier_id;
-                        self.quarantine(dir, (topic, *partition), displaced, OTHER_TOPIC);
+                        // The node may have stopped before it deleted a former topic's log. The checkpoints are then
+                        // that log's, so a loss is only possible. An only replica keeps them, and reuses no offset.
+                        let ever = Transition { before: &MetadataImage::default(), ..images };
+                        let is_former = assigned.replicas.len() > 1 && self.may_delete(ever, *topic_id, *partition);
+                        self.quarantine(dir, (topic, *partition), displaced && !is_former, OTHER_TOPIC);
                         if displaced {
                             self.suspect_vanished(dir, current_name, *partition, assigned);
                         }
