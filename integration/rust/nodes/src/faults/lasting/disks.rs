@@ -21,8 +21,9 @@ const SMALL_DISK_BYTES: u64 = 96 << 20;
 /// The topic that outgrows the small disk.
 const BULK_TOPIC: &str = "bulk";
 const BULK_RECORD_BYTES: usize = 512 << 10;
-/// About a quarter of the default reserve on a volume of the usual size.
-const BELOW_RESERVE_BYTES: u64 = 8 << 20;
+/// About three quarters of the default reserve on a volume of the usual size. The internal topics hand over their
+/// leaderships at one quarter, which the offset commits of a run must not reach.
+const BELOW_RESERVE_BYTES: u64 = 22 << 20;
 /// The default of `log.segment.delete.delay.ms`, for which a deleted topic keeps its space.
 const DELETE_DELAY: Duration = Duration::from_secs(60);
 /// Timeout for each step that prepares or ends a fault.
