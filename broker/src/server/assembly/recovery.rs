@@ -13,6 +13,7 @@ use goatq_controller::entropy::Entropy;
 use goatq_controller::image::{ConfigResource, MetadataImage, TopicImage};
 use goatq_controller::recovery::{LocalReplica, PartitionOutcome, PeerState, RecoveryPlan, Survivor};
 use goatq_partition::directories::recovery_thread_count;
+use goatq_partition::replication::log_end::is_eligible;
 use goatq_protocol::Uuid;
 use goatq_runtime::threads::commit::run_commits;
 use goatq_storage::commit::group_commit::NoListener;
@@ -135,6 +136,7 @@ async fn recover(
         writeln!(report, "  - {unknown} partition folders here are not in this metadata and will not be served.")?;
     }
     if confirm(&report) {
+        report_unsynced_ends(survivor.image(), &plan, &remains, dirs);
         survivor.rebuild(&plan).await.context("cannot write the metadata log")?;
     }
     Ok(())
@@ -275,6 +277,19 @@ fn unsynced_risk(image: &MetadataImage, topic: &TopicImage, index: i32, remains:
         ));
     }
     (absent > 0).then(|| format!("records that brokers {eligible:?} had not synced, if each of them has crashed"))
+}
+
+/// Has the doctor report each eligible log of the survivor that may lack acknowledged records. A log that was out of
+/// sync reports itself, at its unclean election.
+fn report_unsynced_ends(image: &MetadataImage, plan: &RecoveryPlan, remains: &Remains<'_>, dirs: &OpenDirs) {
+    for (topic_id, index) in plan.partitions.keys() {
+        let Some(topic) = image.topics.any_by_id(topic_id) else { continue };
+        let is_eligible = topic.partition(*index).is_some_and(|partition| is_eligible(partition, remains.survivor));
+        if is_eligible && unsynced_risk(image, topic, *index, remains).is_some() {
+            let logs = dirs.data.iter().filter_map(|dir| dir.log(&topic.name, *index));
+            logs.for_each(|log| log.report_uncertain_end());
+        }
+    }
 }
 
 fn describe_partitions(image: &MetadataImage, plan: &RecoveryPlan, remains: &Remains<'_>) -> anyhow::Result<String> {

@@ -91,6 +91,34 @@ fn recover_brings_back_everything_the_survivor_held() {
 }
 
 #[test]
+fn the_doctor_reports_what_a_crashed_survivor_may_not_have_synced() {
+    let mut cluster = cluster(&[]);
+    for durability in ["page-cache", "fsync-majority"] {
+        goatq(&cluster.nodes[0], &format!("topic create {durability} -p 1 -r 3 -c durability={durability}"));
+        goatq(&cluster.nodes[0], &format!("topic produce {durability} --value kept"));
+    }
+    all_vote_with_their_disks(&cluster);
+    cluster.node(1).kill().unwrap();
+    replace_disks(&mut cluster.nodes[1..]);
+    let recovered = wait_until("the command succeeds", || {
+        let output = recover(cluster.node(1), &["--execute"]);
+        anyhow::ensure!(output.status.success(), "{}", text(&output));
+        Ok(Some(text(&output)))
+    });
+    assert!(recovered.unwrap().contains("page-cache-0: records from offset 1 on"));
+    cluster.node(1).restart().unwrap();
+    let reports = wait_until("the doctor reports both partitions", || {
+        let (_, output) = crate::mirror::goatq(&cluster.nodes[0], "cluster doctor");
+        let words = output.split_whitespace().collect::<Vec<_>>().join(" ");
+        let is_reported =
+            |topic| words.contains(&format!("{topic}-0 on node 1: acknowledged records from offset 1 on"));
+        anyhow::ensure!(is_reported("page-cache") && is_reported("fsync-majority"), "{output}");
+        Ok(Some(words))
+    });
+    assert_eq!(reports.unwrap().matches("may have been lost").count(), 2, "`fsync` has synced every record");
+}
+
+#[test]
 fn a_second_node_with_a_running_voters_id_is_refused() {
     let cluster = cluster(&[]);
     all_vote_with_their_disks(&cluster);
