@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use goatq_coordinator::runtime::log::{CoordinatorLog, LogReadError, WriteError};
+use goatq_coordinator::runtime::log::{CoordinatorLog, LogPermit, LogReadError, WriteError};
 use goatq_partition::fetch::planner::Isolation;
-use goatq_partition::{CommitError, InternalAppendError, Partition, Writer};
+use goatq_partition::{AppendPermit, CommitError, InternalAppendError, Partition, Writer};
 use goatq_storage::log::Batches;
 use goatq_storage::transaction::{TxnEnd, VerificationGuard};
 
@@ -47,25 +47,41 @@ pub(crate) fn write_error(error: InternalAppendError) -> WriteError {
     }
 }
 
-impl CoordinatorLog for PartitionLog {
+/// On a stalled disk the partition grants no permit. The coordinator goes on, and only its appends fail.
+struct PartitionPermit {
+    log: Arc<PartitionLog>,
+    granted: Option<AppendPermit>,
+}
+
+impl PartitionPermit {
+    fn check(&self) -> Result<&AppendPermit, WriteError> {
+        self.log.check_leader()?;
+        self.granted.as_ref().ok_or(WriteError::Storage)
+    }
+}
+
+impl LogPermit for PartitionPermit {
     fn append(&self, batch: Bytes, admission: Option<VerificationGuard>, now_ms: i64) -> Result<i64, WriteError> {
-        self.check_leader()?;
-        let appended = self.partition.append_internal_within(self.max_batch_bytes(), batch, admission, now_ms);
+        let appended = self.check()?.append_internal_within(self.log.max_batch_bytes(), batch, admission, now_ms);
         Ok(appended.map_err(write_error)?.base_offset)
     }
 
     fn end_transaction(&self, end: &TxnEnd, now_ms: i64) -> Result<i64, WriteError> {
-        self.check_leader()?;
-        Ok(self.partition.end_transaction(end, now_ms).map_err(write_error)?.base_offset)
+        Ok(self.check()?.end_transaction(end, now_ms).map_err(write_error)?.base_offset)
+    }
+}
+
+impl CoordinatorLog for PartitionLog {
+    fn try_permit(self: Arc<Self>) -> Option<Box<dyn LogPermit>> {
+        let granted = self.partition.try_permit(Writer::Internal).transpose()?.ok();
+        Some(Box::new(PartitionPermit { log: self, granted }))
     }
 
-    fn try_permit(&self) -> Option<Box<dyn Send>> {
-        // On a stalled disk the coordinator goes on, and only its appends fail.
-        Some(Box::new(self.partition.try_permit(Writer::Internal).transpose()?))
-    }
-
-    fn permit(&self) -> BoxFuture<'_, Box<dyn Send>> {
-        async { Box::new(self.partition.permit(Writer::Internal).await) as Box<dyn Send> }.boxed()
+    fn permit(self: Arc<Self>) -> BoxFuture<'static, Box<dyn LogPermit>> {
+        Box::pin(async {
+            let granted = self.partition.permit(Writer::Internal).await.ok();
+            Box::new(PartitionPermit { log: self, granted }) as Box<dyn LogPermit>
+        })
     }
 
     fn start_offset(&self) -> i64 {

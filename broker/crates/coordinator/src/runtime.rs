@@ -30,7 +30,7 @@ use tokio_util::task::TaskTracker;
 
 use background::Background;
 use load_tracker::LoadTracker;
-use log::{CoordinatorLog, WriteError};
+use log::{CoordinatorLog, LogPermit, WriteError};
 use machine::{Job, Now, StateMachine};
 use shard::{CallError, LeadershipLost, ShardCore, ShardLimits, Wakeup};
 
@@ -270,12 +270,12 @@ impl<M: StateMachine> Shard<M> {
     }
 
     /// Activates a loaded shard, unless it was closed while loading.
-    fn activate(&self, mut core: ShardCore<M>, now: Now) -> Result<(), LeadershipLost> {
+    fn activate(&self, mut core: ShardCore<M>, permit: &dyn LogPermit, now: Now) -> Result<(), LeadershipLost> {
         let mut phase = self.phase.lock();
         if matches!(*phase, Phase::Closed) {
             return Err(LeadershipLost);
         }
-        core.start(now)?;
+        core.start(permit, now)?;
         *phase = Phase::Active(Box::new(core));
         Ok(())
     }

@@ -254,8 +254,7 @@ impl Partition {
     }
 
     /// Like [`Self::append_internal`], with `limit` in place of the topic's `max.message.bytes`.
-    #[doc(hidden)]
-    pub fn append_internal_within(
+    pub(crate) fn append_internal_within(
         &self,
         limit: usize,
         batch: Bytes,

@@ -8,15 +8,17 @@ use std::ops::Deref;
 use std::pin::pin;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use goatq_controller::planted::Planted;
 use goatq_protocol::wire::Records;
 use goatq_storage::error::AppendError as LogAppendError;
 use goatq_storage::health::{DirHealth, StagedBytes};
+use goatq_storage::transaction::VerificationGuard;
 use tokio::time::timeout;
 
 use crate::disk::STALL_CHECK_INTERVAL;
 use crate::validate::{AppendTime, QuickCheck, Reserve};
-use crate::{AppendError, Appended, ClientAppend, Partition};
+use crate::{AppendError, Appended, ClientAppend, InternalAppendError, Partition};
 
 /// Who asks for a permit. Every writer waits for a switch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -57,6 +59,17 @@ impl AppendPermit {
         reserve: Reserve,
     ) -> Result<Appended, AppendError> {
         self.0.append(records, options, time, quick_check, reserve)
+    }
+
+    /// Like [`Partition::append_internal`], with `limit` in place of the topic's `max.message.bytes`.
+    pub fn append_internal_within(
+        &self,
+        limit: usize,
+        batch: Bytes,
+        guard: Option<VerificationGuard>,
+        now_ms: i64,
+    ) -> Result<Appended, InternalAppendError> {
+        self.0.append_internal_within(limit, batch, guard, now_ms)
     }
 }
 

@@ -88,10 +88,10 @@ impl<M: StateMachine> Driver<M> {
         let (name, partition, epoch) = (self.name, self.shard.partition, self.shard.epoch);
         let (records, corrupt) = (loaded.records, loaded.corrupt);
         tracing::debug!(name, partition, epoch, records, corrupt, took_ms, "loaded coordinator partition");
-        let permit = self.log.permit().await;
+        let permit = self.log.clone().permit().await;
         loading.done(&loaded);
         let core = ShardCore::new(machine, self.log.clone(), self.limits, loaded.end);
-        self.shard.activate(core, now(&*self.clock))?;
+        self.shard.activate(core, &*permit, now(&*self.clock))?;
         drop(permit);
         tokio::select! {
             biased;
@@ -119,7 +119,7 @@ impl<M: StateMachine> Driver<M> {
 
     async fn wait(&self, wakeup: Wakeup) -> Result<(), WriteError> {
         if wakeup.permit {
-            self.log.permit().await;
+            self.log.clone().permit().await;
             return Ok(());
         }
         let sleep = async {

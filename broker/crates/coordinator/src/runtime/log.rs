@@ -1,5 +1,7 @@
 //! The log interface used by coordinators.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use goatq_storage::log::Batches;
@@ -33,8 +35,8 @@ pub enum WriteError {
 #[error("the log cannot be read: {0}")]
 pub struct LogReadError(pub String);
 
-/// One partition that this node leads in one epoch. Implemented over the node's partitions, and in memory for tests.
-pub trait CoordinatorLog: Send + Sync + 'static {
+/// The right to append to a [`CoordinatorLog`] now. Keep it only while handling one event.
+pub trait LogPermit: Send {
     /// Synchronously appends one batch and returns the base offset the log assigned. With an `admission`, the batch may
     /// start a transaction.
     ///
@@ -47,13 +49,15 @@ pub trait CoordinatorLog: Send + Sync + 'static {
     /// # Errors
     /// See [`WriteError`]. Nothing is appended on error.
     fn end_transaction(&self, end: &TxnEnd, now_ms: i64) -> Result<i64, WriteError>;
+}
 
-    /// Returns the permit to hold while appending, or `None` while the log is paused, as at the end of a move between
-    /// log directories.
-    fn try_permit(&self) -> Option<Box<dyn Send>>;
+/// One partition that this node leads in one epoch. Implemented over the node's partitions, and in memory for tests.
+pub trait CoordinatorLog: Send + Sync + 'static {
+    /// Returns a permit, or `None` while the log is paused, as at the end of a move between log directories.
+    fn try_permit(self: Arc<Self>) -> Option<Box<dyn LogPermit>>;
 
-    /// Waits for that permit.
-    fn permit(&self) -> BoxFuture<'_, Box<dyn Send>>;
+    /// Waits for a permit.
+    fn permit(self: Arc<Self>) -> BoxFuture<'static, Box<dyn LogPermit>>;
 
     /// Returns the log start offset.
     fn start_offset(&self) -> i64;

@@ -14,7 +14,7 @@ use goatq_storage::transaction::{TxnEnd, TxnWriter};
 use tokio::sync::oneshot;
 
 use super::batch;
-use super::log::{CoordinatorLog, WriteError};
+use super::log::{CoordinatorLog, LogPermit, WriteError};
 use super::machine::{CallId, Effects, Job, Now, Position, Release, StateMachine, TimerChange};
 use super::timer::TimerQueue;
 
@@ -155,9 +155,9 @@ impl<M: StateMachine> ShardCore<M> {
     }
 
     /// Lets the machine set its first timers.
-    pub(super) fn start(&mut self, now: Now) -> Result<(), LeadershipLost> {
+    pub(super) fn start(&mut self, permit: &dyn LogPermit, now: Now) -> Result<(), LeadershipLost> {
         let effects = self.machine.on_loaded(now);
-        self.run(effects, now)
+        self.run(permit, effects, now)
     }
 
     /// Passes a request to the machine.
@@ -187,31 +187,37 @@ impl<M: StateMachine> ShardCore<M> {
     fn dispatch(&mut self, request: M::Request, now: Now) -> Result<(), LeadershipLost> {
         let call = CallId(self.next_call);
         self.next_call = self.next_call.wrapping_add(1);
-        let Some(_permit) = self.try_permit() else {
+        let Some(permit) = self.try_permit() else {
             self.is_paused = true;
             self.deferred.push_back((call, request));
             return Ok(());
         };
         debug_assert!(self.deferred.is_empty(), "no request overtakes a deferred one");
-        self.run_request(call, request, now)
+        self.run_request(&*permit, call, request, now)
     }
 
-    fn try_permit(&self) -> Option<Box<dyn Send>> {
-        if self.is_paused { None } else { self.log.try_permit() }
+    fn try_permit(&self) -> Option<Box<dyn LogPermit>> {
+        if self.is_paused { None } else { self.log.clone().try_permit() }
     }
 
-    fn run_request(&mut self, call: CallId, request: M::Request, now: Now) -> Result<(), LeadershipLost> {
+    fn run_request(
+        &mut self,
+        permit: &dyn LogPermit,
+        call: CallId,
+        request: M::Request,
+        now: Now,
+    ) -> Result<(), LeadershipLost> {
         self.machine.on_committed(self.log.high_watermark());
         let effects = self.machine.on_request(call, request, now);
-        self.run(effects, now)
+        self.run(permit, effects, now)
     }
 
     /// Appends and replays a transaction marker. Returns the offset the high watermark must reach for it to be
     /// committed.
     pub(super) fn end_transaction(&mut self, end: &TxnEnd, time_ms: i64) -> Result<i64, WriteError> {
         // The marker's sender retries.
-        let _permit = self.try_permit().ok_or(WriteError::TimedOut)?;
-        let offset = self.log.end_transaction(end, time_ms)?;
+        let permit = self.try_permit().ok_or(WriteError::TimedOut)?;
+        let offset = permit.end_transaction(end, time_ms)?;
         debug_assert!(offset >= self.appended, "a marker follows the records that the shard has replayed");
         self.machine.on_committed(self.log.high_watermark());
         self.machine.replay_transaction_end(offset, end.producer.id, end.committed);
@@ -221,21 +227,19 @@ impl<M: StateMachine> ShardCore<M> {
 
     /// Processes commits, deferred requests, due timers and write timeouts.
     pub(super) fn tick(&mut self, now: Now) -> Result<(), LeadershipLost> {
-        let permit = self.log.try_permit();
+        let permit = self.log.clone().try_permit();
         self.is_paused = permit.is_none();
-        if self.is_paused {
-            return Ok(());
-        }
-        self.run(Effects::default(), now)?;
+        let Some(permit) = permit.as_deref() else { return Ok(()) };
+        self.run(permit, Effects::default(), now)?;
         // Before the timers, so that a heartbeat that has waited keeps its session.
         for (call, request) in std::mem::take(&mut self.deferred) {
-            self.run_request(call, request, now)?;
+            self.run_request(permit, call, request, now)?;
         }
         // Bound the loop so that a timer that keeps rescheduling itself for now cannot starve other work.
         for _ in 0..self.timers.len().min(TIMERS_PER_TICK) {
             let Some(timer) = self.timers.pop_due(now.monotonic) else { break };
             let effects = self.machine.on_timer(timer, now);
-            self.run(effects, now)?;
+            self.run(permit, effects, now)?;
         }
         while self.in_flight.front().is_some_and(|waiting| waiting.deadline <= now.monotonic) {
             let Some(expired) = self.in_flight.pop_front() else { break };
@@ -244,7 +248,7 @@ impl<M: StateMachine> ShardCore<M> {
             }
             if let Some(token) = expired.written {
                 let effects = self.machine.on_written(token, Err(WriteError::TimedOut), now);
-                self.run(effects, now)?;
+                self.run(permit, effects, now)?;
             }
         }
         Ok(())
@@ -288,11 +292,11 @@ impl<M: StateMachine> ShardCore<M> {
         }
     }
 
-    fn run(&mut self, first: Effects<M>, now: Now) -> Result<(), LeadershipLost> {
+    fn run(&mut self, permit: &dyn LogPermit, first: Effects<M>, now: Now) -> Result<(), LeadershipLost> {
         let mut queue = VecDeque::from([first]);
         loop {
             while let Some(effects) = queue.pop_front() {
-                self.apply(effects, now, &mut queue)?;
+                self.apply(permit, effects, now, &mut queue)?;
             }
             let high_watermark = self.log.high_watermark();
             while self.in_flight.front().is_some_and(|waiting| waiting.end <= high_watermark) {
@@ -310,7 +314,13 @@ impl<M: StateMachine> ShardCore<M> {
         }
     }
 
-    fn apply(&mut self, effects: Effects<M>, now: Now, queue: &mut VecDeque<Effects<M>>) -> Result<(), LeadershipLost> {
+    fn apply(
+        &mut self,
+        permit: &dyn LogPermit,
+        effects: Effects<M>,
+        now: Now,
+        queue: &mut VecDeque<Effects<M>>,
+    ) -> Result<(), LeadershipLost> {
         for change in effects.timers {
             match change {
                 TimerChange::Set(key, at) => self.timers.set(key, at),
@@ -318,7 +328,7 @@ impl<M: StateMachine> ShardCore<M> {
             }
         }
         self.jobs.extend(effects.job);
-        let written = match self.append(effects.records, (effects.divisible, effects.transaction), now) {
+        let written = match self.append(permit, effects.records, (effects.divisible, effects.transaction), now) {
             Ok(()) => effects.written,
             Err(WriteError::NotLeader) => return Err(LeadershipLost),
             Err(error) => {
@@ -361,6 +371,7 @@ impl<M: StateMachine> ShardCore<M> {
 
     fn append(
         &mut self,
+        permit: &dyn LogPermit,
         records: Vec<M::Record>,
         (divisible, transaction): (bool, Option<TxnWriter>),
         now: Now,
@@ -372,7 +383,7 @@ impl<M: StateMachine> ShardCore<M> {
             let part =
                 batch::encode_next(records.as_slice().iter().map(M::encode), divisible, self.log.max_batch_bytes())?;
             let bytes = batch::build(&part, producer, now.wall_ms).ok_or(WriteError::TooLarge)?;
-            let mut offset = self.log.append(bytes, admission, now.wall_ms)?;
+            let mut offset = permit.append(bytes, admission, now.wall_ms)?;
             debug_assert!(offset >= self.appended, "a log keeps the records that its shard has replayed");
             debug_assert!(divisible || part.len() == records.len(), "the records of an event are one atomic batch");
             self.machine.on_committed(self.log.high_watermark());

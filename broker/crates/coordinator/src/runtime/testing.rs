@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
 
 use super::load::load;
-use super::log::{CoordinatorLog, LogReadError, WriteError};
+use super::log::{CoordinatorLog, LogPermit, LogReadError, WriteError};
 use super::machine::{Now, StateMachine};
 use super::shard::{CallError, ShardCore, ShardLimits};
 
@@ -76,7 +76,7 @@ impl MemoryLog {
     }
 }
 
-impl CoordinatorLog for MemoryLog {
+impl LogPermit for Arc<MemoryLog> {
     fn end_transaction(&self, end: &TxnEnd, now_ms: i64) -> Result<i64, WriteError> {
         let marker = EndTxnMarker { committed: end.committed, coordinator_epoch: end.coordinator_epoch };
         let batch = marker.to_batch(end.producer.id, end.producer.epoch, now_ms).map_err(|_| WriteError::TooLarge)?;
@@ -102,16 +102,18 @@ impl CoordinatorLog for MemoryLog {
         }
         Ok(base)
     }
+}
 
-    fn try_permit(&self) -> Option<Box<dyn Send>> {
-        if self.state.lock().paused { None } else { Some(Box::new(())) }
+impl CoordinatorLog for MemoryLog {
+    fn try_permit(self: Arc<Self>) -> Option<Box<dyn LogPermit>> {
+        if self.state.lock().paused { None } else { Some(Box::new(self)) }
     }
 
-    fn permit(&self) -> BoxFuture<'_, Box<dyn Send>> {
+    fn permit(self: Arc<Self>) -> BoxFuture<'static, Box<dyn LogPermit>> {
         let mut changes = self.high_watermark.subscribe();
         Box::pin(async move {
-            while self.try_permit().is_none() && changes.changed().await.is_ok() {}
-            Box::new(()) as Box<dyn Send>
+            while self.state.lock().paused && changes.changed().await.is_ok() {}
+            Box::new(self) as Box<dyn LogPermit>
         })
     }
 
@@ -190,7 +192,7 @@ impl<M: StateMachine> TestShard<M> {
         let now = Now { monotonic: Duration::ZERO, wall_ms: WALL_START_MS, expiry_delay_ms: Some(0) };
         let log = MemoryLog::new();
         let mut core = ShardCore::new(make(), log.clone(), LIMITS, 0);
-        core.start(now).expect("the test shard keeps its leadership");
+        core.start(&log, now).expect("the test shard keeps its leadership");
         Self { log, now, make: Box::new(make), core }
     }
 
@@ -254,7 +256,7 @@ impl<M: StateMachine> TestShard<M> {
         self.core.fail_all(CallError::NotCoordinator);
         let machine = self.replayed();
         self.core = ShardCore::new(machine, self.log.clone(), LIMITS, self.log.end_offset());
-        self.core.start(self.now).expect("the test shard keeps its leadership");
+        self.core.start(&self.log, self.now).expect("the test shard keeps its leadership");
         self.tick();
     }
 }
