@@ -1,5 +1,5 @@
 //! Share groups (KIP-932): members report their subscriptions in heartbeats and are assigned partitions to fetch from.
-//! Several members may share a partition; its leader decides which member gets each record (`goatq_node::share`).
+//! Several members may share a partition; its leader decides which member gets each record (`goatq_queues`).
 //!
 //! The share coordinator must *initialize* a partition before it is assigned. The group reports uninitialized
 //! partitions (`partitions`), and the API handler initializes them and notifies the group. There is no revocation, so a

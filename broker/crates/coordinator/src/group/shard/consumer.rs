@@ -89,15 +89,14 @@ impl GroupShard {
         if is_new && request.instance.is_none() && request.requires_known_member_id {
             return cx.reject_join(call, GroupError::MemberIdRequired, &own(&request.new_member));
         }
+        // As in Kafka, a consumer group's other refusals have no member id.
         let heartbeat = match group.as_heartbeat(request, &self.metadata) {
             Ok(heartbeat) => heartbeat,
-            // Kafka returns an empty member id when it cannot parse the subscription.
-            Err(error @ GroupError::InconsistentProtocol) => return cx.reject_join(call, error, &ByteString::new()),
-            Err(error) => return cx.reject_join(call, error, &request.member),
+            Err(error) => return cx.reject_join(call, error, &ByteString::new()),
         };
         let result = match self.process_heartbeat(cx, &heartbeat) {
             Ok(result) => result,
-            Err(error) => return cx.reject_join(call, error, &request.member),
+            Err(error) => return cx.reject_join(call, error, &ByteString::new()),
         };
         // The member must send SyncGroup within its rebalance timeout.
         let (id, member) = (own(&request.group), own(&heartbeat.member));
