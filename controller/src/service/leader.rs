@@ -179,6 +179,7 @@ impl Controller {
             if next == Some(BrokerChange::ControlledShutdown) {
                 // Without a majority, the entry would commit at the next start, when the successors may be down.
                 self.confirm_leadership().await?;
+                let image = self.image();
                 if !absent_successors(&image, &[beat.id], &self.failing_brokers(&image)).is_empty() {
                     // The broker asks again. Those others respond or are fenced meanwhile, or it stops within its ISRs.
                     next = None;
