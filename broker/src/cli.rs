@@ -235,4 +235,26 @@ mod tests {
     fn cli_definition_is_valid() {
         Cli::command().debug_assert();
     }
+
+    #[test]
+    fn the_reference_lists_every_command() {
+        let page = include_str!("../../docs/reference/cli.md");
+        let table = page.split("\n## ").next().unwrap();
+        let names = |cell: &str| -> Vec<String> {
+            cell.split('`').skip(1).step_by(2).flat_map(|code| code.split(' ')).map(str::to_owned).collect()
+        };
+        let cells = table.lines().filter_map(|line| line.strip_prefix("| ")?.split_once(" | "));
+        let rows: Vec<_> = cells.map(|(commands, subcommands)| (names(commands), names(subcommands))).collect();
+        let visible = |command: &clap::Command| -> Vec<_> {
+            command.get_subcommands().filter(|it| !it.is_hide_set()).cloned().collect()
+        };
+        for command in visible(&Cli::command()) {
+            let name = command.get_name().to_owned();
+            let row = rows.iter().find(|(commands, _)| commands.contains(&name));
+            let (_, listed) = row.unwrap_or_else(|| panic!("no row for `{name}`"));
+            for subcommand in visible(&command).iter().map(|it| it.get_name().to_owned()) {
+                assert!(listed.contains(&subcommand), "the row of `{name}` lacks `{subcommand}`");
+            }
+        }
+    }
 }

@@ -365,3 +365,20 @@ impl Admin {
         Ok(findings.collect())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_reference_lists_every_check() {
+        let page = include_str!("../../../../docs/reference/cli.md");
+        let section = page.split("\n## ").find(|section| section.starts_with("Doctor's checks")).unwrap();
+        let names = section.lines().filter_map(|line| Some(line.strip_prefix("| `")?.split_once('`')?.0));
+        let mut listed: Vec<_> = names.collect();
+        let mut checks = CHECKS;
+        listed.sort_unstable();
+        checks.sort_unstable();
+        assert_eq!(listed, checks);
+    }
+}
