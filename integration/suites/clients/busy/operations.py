@@ -130,16 +130,15 @@ class Operator:
             until(f"the log is in {target}", (target / "transactions-0").exists)
 
     def upgrade(self, brokers: list[int]) -> None:
-        """Upgrades the nodes in this order, rolls them back, upgrades them again and raises the format level."""
+        """Upgrades the nodes in this order, rolls them back, upgrades them again and raises any new format level."""
         for phase, variable in [("upgrading", "GOATQ"), ("rolling back", "GOATQ_OLD"), ("upgrading again", "GOATQ")]:
             report(phase)
             for broker in brokers:
                 self.cluster.nodes[broker].binary = goatq_binary(variable)
                 self.service(broker)
         levels = self.cluster.goatq("cluster", "upgrade")
-        check(levels["from"] < levels["to"], f"GOATQ adds no format level to that of GOATQ_OLD: {levels}")
-        until("all nodes have the new format level", lambda: self.testbed.format_levels() == {levels["to"]})
-        report(f"raised the format level from {levels['from']} to {levels['to']}")
+        until("all nodes have the newest format level", lambda: self.testbed.format_levels() == {levels["to"]})
+        report(f"the format level was {levels['from']}, and is {levels['to']}")
 
     def service(self, broker: int) -> None:
         # Broker 2 gets no warning, so its shutdown has to hand over. On Kafka, that is the only way.

@@ -278,8 +278,7 @@ def test_overload_only_slows_clients_down(
     for client in CLIENTS:
         build(LANGUAGES[client], session_folder)
     with ExitStack() as running:
-        is_kafka = pytestconfig.getoption("system") == "kafka"
-        testbed = Testbed(folder, limit, running, is_kafka=is_kafka, is_upgrade=pytestconfig.getoption("upgrade"))
+        testbed = Testbed(folder, limit, running, pytestconfig)
         until("all brokers are listed", lambda: len(testbed.admin.list_topics(timeout=TIMEOUT_S).brokers) == 3)
         create_topics(testbed)
         scenario = Scenario(testbed, session_folder, running)

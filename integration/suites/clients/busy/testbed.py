@@ -7,6 +7,7 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import TypeVar
 
+import pytest
 from confluent_kafka import TopicPartition
 from confluent_kafka.admin import AdminClient, OffsetSpec
 
@@ -51,8 +52,12 @@ class Testbed:
 
     __test__ = False
 
-    def __init__(self, folder: Path, limit: str, running: ExitStack, *, is_kafka: bool, is_upgrade: bool) -> None:
+    def __init__(self, folder: Path, limit: str, running: ExitStack, options: pytest.Config) -> None:
+        is_kafka: bool = options.getoption("system") == "kafka"
+        is_upgrade: bool = options.getoption("upgrade")
+        durability: str = options.getoption("durability")
         check(not (is_kafka and is_upgrade), "--upgrade needs --system goatq")
+        check(not is_kafka or durability == "fsync", "--durability needs --system goatq")
         self.folder = folder
         self.limit = limit
         self.is_kafka = is_kafka
@@ -64,7 +69,7 @@ class Testbed:
             self.cluster = Cluster(folder, SETTINGS | synced, kind=ConfinedKafka, env=env)
         else:
             running.enter_context(Store(folder))
-            self.cluster = Cluster(folder, SETTINGS | GOATQ, kind=Confined)
+            self.cluster = Cluster(folder, SETTINGS | GOATQ | {"log.durability": durability}, kind=Confined)
         self.volumes = []
         for broker, node in self.cluster.nodes.items():
             assert isinstance(node, Confined)

@@ -100,7 +100,7 @@ fn a_new_cluster_gets_the_newest_level() {
 /// Release 0.3 writes the journal of 0.2. Releases 0.4 and 0.6 write that of 0.5.
 #[test]
 fn the_journal_of_each_release_replays() {
-    for release in ["a26beba", "65933ad", "54e47ec"] {
+    for release in ["a26beba", "65933ad", "54e47ec", "27fb5789"] {
         let node = start_on_fixture(release);
         assert!(node.log().contains("replayed journal"), "{release}: {}", node.log());
         assert_undamaged(&node);
