@@ -243,7 +243,8 @@ impl fmt::Display for Reason {
             }
             Reason::Bytes { most, least } => {
                 let mib = |bytes: u64| bytes >> 20;
-                let (more, less) = (mib(most.1), mib(least.1));
+                let more = mib(most.1);
+                let less = mib(least.1);
                 write!(f, "broker {} has {more} MiB, broker {} has {less} MiB", most.0, least.0)
             }
             Reason::Leaders { most, least } => {

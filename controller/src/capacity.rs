@@ -51,7 +51,8 @@ impl Footprint {
             return Ok(());
         }
         self.move_to(before);
-        let (bytes, replicas) = (self.bytes, self.replicas.clone());
+        let bytes = self.bytes;
+        let replicas = self.replicas.clone();
         self.move_to(after);
         let Capacity { bytes: max_bytes, replicas_per_broker: max_replicas } = capacity();
         let held = |broker: &i32| replicas.get(broker).copied().unwrap_or(0);

@@ -154,7 +154,8 @@ impl Context<'_> {
 
     /// Chooses the replicas of new partitions. Brokers in maintenance get some only if the others are too few.
     fn place(&mut self, count: usize, factor: usize, rack: Option<&str>) -> Result<Vec<Vec<i32>>, PlacementError> {
-        let (brokers, drained) = (&self.image.brokers, drained(&self.image.configs));
+        let brokers = &self.image.brokers;
+        let drained = drained(&self.image.configs);
         let avoided = &drained | &in_maintenance(&self.image.configs);
         let mut replicas = match placement::place(brokers, &avoided, count, factor, self.entropy) {
             Err(_) if avoided != drained => placement::place(brokers, &drained, count, factor, self.entropy)?,

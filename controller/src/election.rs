@@ -110,7 +110,8 @@ impl Reassigned {
             left.sort_unstable();
             left
         };
-        let (adding, removing) = (without(target, &original), without(&original, target));
+        let adding = without(target, &original);
+        let removing = without(&original, target);
         Reassigned { replicas: target.iter().chain(&removing).copied().collect(), adding, removing }
     }
 

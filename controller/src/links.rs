@@ -116,7 +116,8 @@ struct Peer {
 
 impl Peer {
     fn new(timeout: Duration) -> Self {
-        let (never, zero) = (Duration::MAX, Duration::ZERO);
+        let never = Duration::MAX;
+        let zero = Duration::ZERO;
         Self { unheard: never, unreached: never, unprobed: never, one_way: zero, absent: zero, timeout, report: None }
     }
 

@@ -117,7 +117,8 @@ pub fn place(
     }
     let mut placer = Placer::new(brokers, drained, entropy);
     if placer.candidates.len() < replication_factor {
-        let (wanted, registered) = (replication_factor, brokers.len());
+        let wanted = replication_factor;
+        let registered = brokers.len();
         return Err(match placer.candidates.len() {
             usable if usable < registered => PlacementError::TooFewUsable { wanted, usable, registered },
             _ => PlacementError::TooFewBrokers { wanted, registered },

@@ -169,7 +169,9 @@ impl MetadataRecord {
         if bytes.len() < FRAME_HEADER_BYTES {
             return Err(RecordError::Truncated);
         }
-        let (kind, version, length) = (bytes.get_u16(), bytes.get_i16(), bytes.get_u32());
+        let kind = bytes.get_u16();
+        let version = bytes.get_i16();
+        let length = bytes.get_u32();
         let length = usize::try_from(length).map_err(|_| RecordError::Truncated)?;
         if length > bytes.len() {
             return Err(RecordError::Truncated);

@@ -92,7 +92,8 @@ pub enum ReplayError {
 
 /// Applies one record to an image. After an error the image is unusable: it may be half changed.
 pub fn replay(image: &mut MetadataImage, record: &MetadataRecord) -> Result<(), ReplayError> {
-    let (required, current) = (record.format_level(), image.features.format_level());
+    let required = record.format_level();
+    let current = image.features.format_level();
     if required > current {
         return Err(ReplayError::AboveFormatLevel { kind: record.kind(), required, current });
     }
@@ -273,7 +274,8 @@ fn change_broker(image: &mut MetadataImage, record: &BrokerChangeRecord) -> Resu
 }
 
 fn add_topic(image: &mut MetadataImage, record: &TopicRecord) -> Result<(), ReplayError> {
-    let (name, id) = (copy_string(&record.name), record.topic_id);
+    let name = copy_string(&record.name);
+    let id = record.topic_id;
     if image.topics.any_by_id(&id).is_some() || image.topics.by_name(&name).is_some() {
         return Err(ReplayError::TopicExists { name, id });
     }
@@ -293,7 +295,8 @@ fn remove_topic(image: &mut MetadataImage, id: Uuid) -> Result<(), ReplayError> 
 }
 
 fn change_deletion(image: &mut MetadataImage, record: &TopicDeletionRecord) -> Result<(), ReplayError> {
-    let (name, id) = (copy_string(&record.current_name), record.topic_id);
+    let name = copy_string(&record.current_name);
+    let id = record.topic_id;
     match image.topics.any_by_name(&name) {
         Some(named) if named.id == id => {}
         Some(_) => return Err(ReplayError::TopicExists { name, id }),
@@ -306,7 +309,8 @@ fn change_deletion(image: &mut MetadataImage, record: &TopicDeletionRecord) -> R
 /// Renames a topic. Brokers close and reopen its logs, which like a restart needs a new leader epoch.
 fn rename_topic(image: &mut MetadataImage, id: Uuid, name: ByteString) -> Result<(), ReplayError> {
     let mut topic = Arc::unwrap_or_clone(image.topics.remove(&id).ok_or(ReplayError::NoTopic(id))?);
-    let (old, new) = (ConfigResource::topic(&*topic.name), ConfigResource::topic(&*name));
+    let old = ConfigResource::topic(&*topic.name);
+    let new = ConfigResource::topic(&*name);
     for (key, value) in image.configs.get(&old).cloned().unwrap_or_default() {
         image.configs.set(&new, &key, Some(&value));
     }
@@ -321,7 +325,8 @@ fn rename_topic(image: &mut MetadataImage, id: Uuid, name: ByteString) -> Result
 
 fn add_partition(image: &mut MetadataImage, record: &PartitionRecord) -> Result<(), ReplayError> {
     let topic = image.topics.any_by_id(&record.topic_id).ok_or(ReplayError::NoTopic(record.topic_id))?;
-    let (partition, count) = (record.partition_id, topic.partitions.len());
+    let partition = record.partition_id;
+    let count = topic.partitions.len();
     if usize::try_from(partition) != Ok(count) {
         return Err(ReplayError::NoPartition { topic: record.topic_id, partition, count });
     }
@@ -370,7 +375,8 @@ fn change_partition(image: &mut MetadataImage, record: &PartitionChangeRecord) -
     set(&mut partition.removing_replicas, record.removing_replicas.as_ref());
     set(&mut partition.elr, record.elr.as_ref());
     set(&mut partition.last_known_elr, record.last_known_elr.as_ref());
-    let (topic_id, partition_epoch) = (record.topic_id, partition.partition_epoch);
+    let topic_id = record.topic_id;
+    let partition_epoch = partition.partition_epoch;
     if record.unclean {
         image.topics.deletions.mark_incomplete(topic_id, record.partition_id);
     }

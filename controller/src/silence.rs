@@ -83,7 +83,8 @@ impl SilenceDetector {
         let is_voter = self.voters.contains(&self.local_id);
         self.nodes.retain(|_, node| is_voter && node.age / FORGET_AFTER_TIMEOUTS < node.beacon.timeout);
         for node in self.nodes.values_mut() {
-            let (was_late, was_missed) = (node.is_late(), node.is_missed());
+            let was_late = node.is_late();
+            let was_missed = node.is_missed();
             node.age = node.age.saturating_add(self.timeout / BEACONS_PER_TIMEOUT);
             self.late_count += u64::from(node.is_late() && !was_late);
             self.missed_count += u64::from(node.is_missed() && !was_missed);

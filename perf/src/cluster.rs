@@ -183,7 +183,8 @@ pub(crate) async fn partitions(bootstrap: &str, topics: &[String]) -> Result<Vec
 pub(crate) async fn offsets(connection: &mut Connection, partitions: &[Partition], timestamp: i64) -> Result<Vec<i64>> {
     let mut topics: BTreeMap<&ByteString, Vec<ListOffsetsPartition>> = BTreeMap::new();
     for partition in partitions {
-        let (partition_index, current_leader_epoch) = (partition.index, -1);
+        let partition_index = partition.index;
+        let current_leader_epoch = -1;
         let requested = ListOffsetsPartition { partition_index, current_leader_epoch, timestamp };
         topics.entry(&partition.topic).or_default().push(requested);
     }

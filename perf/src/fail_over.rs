@@ -18,7 +18,8 @@ pub(crate) async fn run(args: &FailOverArgs) -> Result<()> {
     let before = cluster::poll(&mut connection, topics, |_| true).await?;
     let frozen = leader(&before).with_context(|| format!("topic {} is missing or has no leader", args.topic))?;
     let replaced = |metadata: &MetadataResponse| leader(metadata).is_some_and(|leader| leader != frozen);
-    let (mut interrupted, mut terminated) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+    let mut interrupted = signal(SignalKind::interrupt())?;
+    let mut terminated = signal(SignalKind::terminate())?;
 
     kill_process(pid, Signal::STOP).context("freezing the leader")?;
     let clock = Clock::start();

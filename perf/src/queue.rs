@@ -92,7 +92,8 @@ async fn measure(queue: &impl Queue, args: &QueueArgs) -> Result<Report> {
     };
     let consuming = try_join_all(consumers.iter_mut().map(|client| load.consume(client)));
     let measured = load.run.measure(&args.run, async { tokio::try_join!(publishing, consuming).map(drop) }).await?;
-    let (sent, received) = (load.progress.sent.get(), load.progress.received.get());
+    let sent = load.progress.sent.get();
+    let received = load.progress.received.get();
     ensure!(received <= sent, "{received} deliveries of {sent} messages");
     load.run.stats.borrow_mut().missing += load.progress.lost();
 
@@ -112,7 +113,8 @@ async fn prepare(
     args: &QueueArgs,
 ) -> Result<()> {
     let publishing = async {
-        let (mut rng, now_ms) = (StdRng::seed_from_u64(1), wall_ms());
+        let mut rng = StdRng::seed_from_u64(1);
+        let now_ms = wall_ms();
         let mut backlog = (0..args.delayed_backlog.unwrap_or(0)).map(|_| Message {
             value: value.clone(),
             deliver_at_ms: Some(now_ms + rng.random_range(HOUR_MS..24 * HOUR_MS)),
@@ -150,7 +152,8 @@ impl Load<'_> {
     async fn publish(&self, index: usize, publisher: &mut impl Publisher) -> Result<()> {
         let Self { args, run, .. } = self;
         let pacer = args.rate.map(|rate| Pacer::new(rate, run.begin, index, args.run.connections.into()));
-        let (mut alarm, mut sent) = (Alarm::new()?, 0);
+        let mut alarm = Alarm::new()?;
+        let mut sent = 0;
         run.wait_for_start().await;
         loop {
             let mut times = if let Some(pacer) = pacer {
@@ -171,7 +174,8 @@ impl Load<'_> {
             publisher.publish(times.iter().map(|time| self.message(*time)).collect()).await?;
             sent += times.len() as u64;
             self.progress.sent.update(|total| total + times.len() as u64);
-            let (confirmed, mut stats) = (run.clock.now(), run.stats.borrow_mut());
+            let confirmed = run.clock.now();
+            let mut stats = run.stats.borrow_mut();
             times.into_iter().for_each(|time| stats.latency(time, time, confirmed));
         }
     }
@@ -189,7 +193,8 @@ impl Load<'_> {
         let mut held = Vec::new();
         while !self.progress.complete(self.run.clock.now()) {
             let values = consumer.receive().await?;
-            let (now, mut stats) = (self.run.clock.now(), self.run.stats.borrow_mut());
+            let now = self.run.clock.now();
+            let mut stats = self.run.stats.borrow_mut();
             self.progress.received.update(|total| total + held.len() as u64);
             self.depth.add_permits(values.len());
             let counts = Counts { records: 1, requests: 0, batch_bytes: self.args.record_size as u64 };

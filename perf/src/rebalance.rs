@@ -72,7 +72,8 @@ fn is_stable(assignments: &[Assignment], partitions: i32) -> bool {
 /// Returns whether the members' partition counts differ by at most one. A coordinator that batches assignments can
 /// give new members the current epoch before it has considered them.
 fn is_balanced(assignments: &[Assignment], partitions: i32) -> bool {
-    let (partitions, members) = (partitions as usize, assignments.len());
+    let partitions = partitions as usize;
+    let members = assignments.len();
     assignments.iter().all(|(_, owned)| (partitions / members..=partitions.div_ceil(members)).contains(&owned.len()))
 }
 

@@ -56,7 +56,8 @@ impl Run {
 
     /// Ends the run early. Does nothing outside the measurement window.
     pub(crate) fn end_now(&self) {
-        let (now, window) = (self.clock.now(), self.window.get());
+        let now = self.clock.now();
+        let window = self.window.get();
         if (window.start..window.end).contains(&now) {
             self.window.set(Window { end: now, ..window });
             self.stats.borrow_mut().end_at(now);

@@ -14,7 +14,9 @@ impl Spread {
     /// middle two.
     pub(crate) fn of(mut values: Vec<f64>) -> Option<Self> {
         values.sort_by(f64::total_cmp);
-        let (min, max, count) = (*values.first()?, *values.last()?, values.len());
+        let min = *values.first()?;
+        let max = *values.last()?;
+        let count = values.len();
         let median = (values[(count - 1) / 2] + values[count / 2]) / 2.0;
         Some(Self { min, median, max, count })
     }

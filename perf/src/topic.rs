@@ -12,7 +12,8 @@ pub(crate) async fn run(args: &TopicArgs) -> Result<()> {
     if args.action == "delete" {
         return Ok(());
     }
-    let (partitions, replication_factor) = (args.partitions, args.replication_factor);
+    let partitions = args.partitions;
+    let replication_factor = args.replication_factor;
     let spec = TopicSpec { partitions, replication_factor, configs: args.config.clone() };
     cluster::create(&args.bootstrap, &args.topic, &spec).await
 }

@@ -63,7 +63,9 @@ pub fn entries(text: &str) -> Vec<Property> {
         if part.is_empty() || part == "\\" || part.starts_with(['#', '!']) {
             continue;
         }
-        let (mut entry, mut is_unfinished, mut has_invalid_escape) = (part.to_owned(), false, false);
+        let mut entry = part.to_owned();
+        let mut is_unfinished = false;
+        let mut has_invalid_escape = false;
         // An odd number of trailing backslashes continues the entry on the next line.
         while part.bytes().rev().take_while(|byte| *byte == b'\\').count() % 2 == 1 {
             entry.pop();

@@ -243,7 +243,9 @@ impl DirHealth {
         if self.had_space.compare_exchange(had_space, has_space, Ordering::Relaxed, Ordering::Relaxed).is_ok()
             && has_space != had_space
         {
-            let (dir, available, reserve) = (self.path.display(), space.available, self.reserve.on(space));
+            let dir = self.path.display();
+            let available = space.available;
+            let reserve = self.reserve.on(space);
             if has_space {
                 tracing::info!(%dir, available, reserve, "free disk space is back above the reserve; accepting produce requests again");
             } else {

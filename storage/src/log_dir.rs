@@ -423,7 +423,8 @@ fn check_identity(
     (cluster_id, node_id): (&str, i32),
     is_empty: bool,
 ) -> Result<Option<Uuid>, LogDirError> {
-    let (identity, path) = (LogDir::identity(disk, path)?, path.to_owned());
+    let identity = LogDir::identity(disk, path)?;
+    let path = path.to_owned();
     match identity {
         Some(meta) if meta.cluster_id != cluster_id => {
             Err(LogDirError::WrongCluster { path, found: meta.cluster_id, expected: cluster_id.to_owned() })

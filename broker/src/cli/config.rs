@@ -44,7 +44,9 @@ pub(super) fn explain(name: Option<&str>) -> anyhow::Result<ExitCode> {
         list();
         return Ok(ExitCode::SUCCESS);
     };
-    let (broker, topic, group) = (table::broker_key(name), table::topic_key(name), table::group_key(name));
+    let broker = table::broker_key(name);
+    let topic = table::topic_key(name);
+    let group = table::group_key(name);
     if let Some(key) = broker {
         print_key("broker", key);
         println!("  changes:   {}", update_mode(key));
@@ -199,7 +201,8 @@ fn code_list<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
 
 /// Escapes text for a table cell, keeping its code spans.
 fn escape_markdown(text: &str) -> String {
-    let (mut escaped, mut in_code) = (String::new(), false);
+    let mut escaped = String::new();
+    let mut in_code = false;
     for character in text.chars() {
         in_code ^= character == '`';
         if character == '|' || (!in_code && "*<[".contains(character)) {

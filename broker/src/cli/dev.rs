@@ -109,7 +109,8 @@ pub(super) fn run(dev: &Dev) -> anyhow::Result<ExitCode> {
         bail!("goatq dev sets {key} itself; use --port, --http-port and --data-dir, or `goatq serve`");
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let (ports, root) = (dev.ports()?, dev.root()?);
+    let ports = dev.ports()?;
+    let root = dev.root()?;
     let lock = OpenOptions::new().read(true).open(&root)?;
     ensure!(!matches!(lock.try_lock(), Err(TryLockError::WouldBlock)), "another goatq dev uses {}", root.display());
     let result = runtime.block_on(dev.run_until_signal(&root, &ports));
@@ -158,7 +159,8 @@ impl Dev {
             }
         };
         for (index, ports) in (0..).zip(&mut ports) {
-            let (registry, sqs) = ((schemas::LISTENER, "--registry-port"), (sqs::LISTENER, "--sqs-port"));
+            let registry = (schemas::LISTENER, "--registry-port");
+            let sqs = (sqs::LISTENER, "--sqs-port");
             ports.registry = api_port(registry, self.registry_port, DEFAULT_REGISTRY_PORT, index)?;
             ports.sqs = api_port(sqs, self.sqs_port, DEFAULT_SQS_PORT, index)?;
         }
@@ -183,7 +185,8 @@ impl Dev {
     }
 
     fn start(&self, id: usize, root: &Path, all: &[Ports]) -> anyhow::Result<DevNode> {
-        let (ports, dir) = (all[id - 1], root.join(format!("node-{id}")));
+        let ports = all[id - 1];
+        let dir = root.join(format!("node-{id}"));
         let voters = (1..=3).zip(all).map(|(id, ports)| format!("{id}@127.0.0.1:{}", ports.controller));
         let voters: Vec<_> = voters.collect();
         let (roles, controller) = match id <= voters.len() {
@@ -222,7 +225,8 @@ impl Dev {
     }
 
     async fn run_until_signal(&self, root: &Path, ports: &[Ports]) -> anyhow::Result<()> {
-        let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+        let mut interrupt = signal(SignalKind::interrupt())?;
+        let mut terminate = signal(SignalKind::terminate())?;
         let mut hangup = signal(SignalKind::hangup())?;
         let mut nodes = (1..=ports.len()).map(|id| self.start(id, root, ports)).collect::<anyhow::Result<Vec<_>>>()?;
         tokio::select! {
@@ -270,9 +274,11 @@ impl Dev {
 
     fn announce(&self, root: &Path, nodes: &[DevNode]) {
         let mut table = Table::new(&["NODE", "KAFKA", "CONSOLE", "SCHEMAS", "SQS", "PID", "LOG"]);
-        let (mut rows, mut servers) = (Vec::new(), Vec::new());
+        let mut rows = Vec::new();
+        let mut servers = Vec::new();
         for DevNode { id, ports, dir, process, .. } in nodes {
-            let (kafka, http) = (format!("127.0.0.1:{}", ports.kafka), format!("http://127.0.0.1:{}", ports.http));
+            let kafka = format!("127.0.0.1:{}", ports.kafka);
+            let http = format!("http://127.0.0.1:{}", ports.http);
             let [registry, sqs] = [ports.registry, ports.sqs].map(|port| Some(format!("http://127.0.0.1:{}", port?)));
             table.row(&[
                 id,

@@ -36,7 +36,8 @@ fn read_file(path: &Path, errors: &mut Vec<Problem>) -> anyhow::Result<Vec<Entry
 
 fn set_entry(pair: &str) -> anyhow::Result<Entry> {
     let (name, value) = pair.split_once('=').ok_or_else(|| anyhow!("--set {pair}: expected KEY=VALUE"))?;
-    let (name, value) = (name.trim().to_owned(), value.trim().to_owned());
+    let name = name.trim().to_owned();
+    let value = value.trim().to_owned();
     Ok(Entry { name, value, origin: Origin::CommandLine })
 }
 

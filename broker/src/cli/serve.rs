@@ -150,7 +150,8 @@ fn client_options(security: SecurityProtocol) -> String {
 /// Returns the node's addresses and example client commands.
 fn banner(node: &RunningNode) -> String {
     let mut lines = Vec::new();
-    let (shared, config) = (node.node(), node.node().config.current());
+    let shared = node.node();
+    let config = node.node().config.current();
     let dirs: Vec<_> = config.log.dirs.iter().map(|dir| dir.display().to_string()).collect();
     lines.push(format!("goatq {}: node {} of cluster {}", version::NUMBER, shared.id(), shared.image().cluster_id));
     for (name, address) in node.addresses() {

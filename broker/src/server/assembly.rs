@@ -237,7 +237,9 @@ impl RunningNode {
         for partition in self.node.partitions.all() {
             partition.close();
         }
-        let (dirs, now_ms, epoch) = (self.dirs.clone(), self.node.clock.wall_ms(), self.broker_epoch());
+        let dirs = self.dirs.clone();
+        let now_ms = self.node.clock.wall_ms();
+        let epoch = self.broker_epoch();
         let close = move || {
             for dir in &dirs {
                 if let Err(error) = dir.close_clean(epoch, now_ms) {

@@ -121,7 +121,8 @@ impl Console {
     async fn admit(&self, visitor: &Visitor<'_>, route: &str, request: &Parts, body: Body) -> Result<Call> {
         let kind = if route.starts_with("records") { "records" } else { "other" };
         let channel = Channel { principal: visitor.identify().await?, kind };
-        let (node, relay) = (visitor.node.clone(), self.relay.clone());
+        let node = visitor.node.clone();
+        let relay = self.relay.clone();
         let user = User { node, relay, channel, peer: visitor.peer.address };
         let body = read_body(body, MAX_BODY_BYTES).await?;
         match user.throttle_time() {

@@ -84,7 +84,8 @@ impl RegistryServer {
 
     /// Charges the bytes as they arrive, so that a slow client holds no more than it has sent.
     async fn read_body(&self, holder: &Holder, body: Body) -> Result<(Bytes, Lease), Response> {
-        let (mut chunks, mut bytes) = (body.into_data_stream(), BytesMut::new());
+        let mut chunks = body.into_data_stream();
+        let mut bytes = BytesMut::new();
         let mut lease = self.resources.pool(Resource::Requests).force(holder, 0);
         while let Some(chunk) = chunks.next().await {
             let chunk = chunk.map_err(|_| Response::error(400, "The request's body is incomplete"))?;

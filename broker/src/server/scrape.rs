@@ -230,7 +230,8 @@ fn is_under_replicated(image: &MetadataImage, partition: &Partition) -> bool {
 
 /// Returns the partitions whose locks no hung write holds, and whether there are others. Those count as offline.
 fn unlocked_partitions(node: &Node) -> (Vec<Arc<Partition>>, bool) {
-    let (mut partitions, mut any_blocked) = (node.partitions.all(), false);
+    let mut partitions = node.partitions.all();
+    let mut any_blocked = false;
     partitions.retain(|partition| {
         let timeout = if any_blocked || partition.is_stalled() { SHORT_LOCK_TIMEOUT } else { LOCK_TIMEOUT };
         let is_blocked = partition.is_locked_for(timeout);

@@ -188,7 +188,8 @@ fn best_swap(state: &State<'_>, from: i32, to: i32, gap: u64) -> Option<(usize, 
         sizes.sort_unstable();
         Some(sizes)
     };
-    let (large, small) = (by_size(from, to)?, by_size(to, from)?);
+    let large = by_size(from, to)?;
+    let small = by_size(to, from)?;
     let mut best: Option<(u64, usize, usize)> = None;
     for (bytes, at) in &large {
         let ideal = bytes.saturating_sub(gap / 2);

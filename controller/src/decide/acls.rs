@@ -121,7 +121,8 @@ impl Command for DeleteAcls {
     type Response = Result<Vec<Vec<Acl>>, TooManyAcls>;
 
     fn decide(self, cx: &mut Context<'_>) -> Decision<Self::Response> {
-        let (mut found, mut matches) = (Vec::new(), 0);
+        let mut found = Vec::new();
+        let mut matches = 0;
         for filter in &self.filters {
             let matched: Vec<Acl> = filter.find(&cx.image.acls).cloned().collect();
             matches += matched.len();

@@ -111,7 +111,8 @@ impl Command for AlterPartition {
                 let may_lead = |replica| cx.image.brokers.may_lead(replica);
                 let change = cx.change(topic, new.partition, partition).in_sync(isr, may_lead);
                 let change = change.ready(may_lead).completed(may_lead);
-                let (isr, bumps_leader_epoch) = (change.isr().to_vec(), change.bumps_leader_epoch());
+                let isr = change.isr().to_vec();
+                let bumps_leader_epoch = change.bumps_leader_epoch();
                 // Always bump the partition epoch, which invalidates earlier proposals.
                 records.extend(change.in_new_partition_epoch().records(topic, new.partition));
                 if bumps_leader_epoch {

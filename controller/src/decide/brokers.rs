@@ -143,7 +143,8 @@ impl Command for RegisterBroker {
         if let Some(existing) = cx.image.brokers.get(self.id)
             && (existing.incarnation == self.incarnation || self.replaces.is_some_and(|known| known != existing.epoch))
         {
-            let (id, current) = (self.id, existing.epoch);
+            let id = self.id;
+            let current = existing.epoch;
             let same = existing.incarnation == self.incarnation;
             return Decision::unchanged(same.then_some(current).ok_or(RegisterBrokerError::Duplicate { id, current }));
         }

@@ -48,7 +48,8 @@ impl Command for VacateBrokers {
     type Response = usize;
 
     fn decide(self, cx: &mut Context<'_>) -> Decision<usize> {
-        let (maintained, mut records) = (in_maintenance(&cx.image.configs), Vec::new());
+        let maintained = in_maintenance(&cx.image.configs);
+        let mut records = Vec::new();
         let may_lead = |replica| cx.image.brokers.may_lead(replica);
         for topic in cx.image.topics.all() {
             for (index, partition) in (0..).zip(&topic.partitions) {

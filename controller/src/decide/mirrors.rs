@@ -310,7 +310,8 @@ fn add_topics(mirror_id: Uuid, topics: Vec<(NewTopic, Uuid)>, cx: &mut Context<'
     records.extend(gaps::remove(cx.image, mirror_id, |_| false));
     for (name, created) in &response.topics {
         if let (Ok(created), Some(&source_topic_id)) = (created, source_ids.get(name)) {
-            let (topic_id, name) = (created.id, name.clone());
+            let topic_id = created.id;
+            let name = name.clone();
             records.push(MirrorTopicRecord { mirror_id, topic_id, name, source_topic_id, ..Default::default() }.into());
         }
     }

@@ -180,7 +180,8 @@ impl Command for SwapStoreAnnotation {
     type Response = Swapped;
 
     fn decide(self, cx: &mut Context<'_>) -> Decision<Swapped> {
-        let (image, based_on) = (cx.image, cx.image.applied_index);
+        let image = cx.image;
+        let based_on = cx.image.applied_index;
         let current = TIERED_STORE.text(image, &self.key).map(str::to_owned);
         if current != self.expected || current == self.value || !TIERED_STORE.is_allowed(image) {
             return Decision::unchanged(Swapped { value: current, based_on });

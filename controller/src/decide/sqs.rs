@@ -86,7 +86,8 @@ impl Command for SwapSqsValue {
     type Response = Result<(), SwapError>;
 
     fn decide(self, cx: &mut Context<'_>) -> Decision<Self::Response> {
-        let (image, subject) = (cx.image, self.subject);
+        let image = cx.image;
+        let subject = self.subject;
         if !image.features.allows(subject.row().gate) {
             return Decision::unchanged(Err(SwapError::FormatLevel));
         }

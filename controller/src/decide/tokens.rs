@@ -54,7 +54,8 @@ impl Command for CreateToken {
     type Response = Result<(), TokenError>;
 
     fn decide(self, cx: &mut Context<'_>) -> Decision<Self::Response> {
-        let (token, tokens) = (&self.0, cx.image.delegation_tokens());
+        let token = &self.0;
+        let tokens = cx.image.delegation_tokens();
         if self.is_oversized()
             || tokens.len() >= MAX_TOKENS
             || tokens.values().filter(|other| other.requester == token.requester).count() >= MAX_TOKENS_PER_REQUESTER

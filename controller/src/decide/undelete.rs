@@ -167,7 +167,8 @@ impl Command for UndeleteWithGrace {
     type Response = Result<(), UndeleteError>;
 
     fn decide(self, cx: &mut Context<'_>) -> Decision<Self::Response> {
-        let (image, topic_id) = (cx.image, self.undelete.deletion.topic_id);
+        let image = cx.image;
+        let topic_id = self.undelete.deletion.topic_id;
         let mut decision = self.undelete.decide(cx);
         if !decision.records.is_empty() && UNDELETE_GRACE.is_allowed(image) {
             let is_over = |id| grace_end(image, id) <= self.now_ms || image.topics.any_by_id(&id).is_none();

@@ -43,7 +43,8 @@ pub struct MetadataDelta {
 impl MetadataDelta {
     /// Computes the changes from `before` to `after`.
     pub fn between(before: &MetadataImage, after: &MetadataImage) -> MetadataDelta {
-        let (features, acls) = (before.features != after.features, before.acls.differs(&after.acls));
+        let features = before.features != after.features;
+        let acls = before.acls.differs(&after.acls);
         let mut delta = MetadataDelta { features, acls, ..MetadataDelta::default() };
         before.topics.ids().diff(after.topics.ids(), |id, old, new| {
             delta.topics.extend(topic_change(*id, old, new));

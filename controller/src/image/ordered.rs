@@ -220,7 +220,8 @@ impl<K: Ord, V> OrderedMap<K, V> {
 
 /// Returns the chunks of each side that the other side does not have. A shared chunk costs one pointer comparison.
 fn unshared<'a, K: Ord, V>(mut old: &'a [Chunk<K, V>], mut new: &'a [Chunk<K, V>]) -> [Vec<&'a Chunk<K, V>>; 2] {
-    let (mut only_old, mut only_new) = (Vec::new(), Vec::new());
+    let mut only_old = Vec::new();
+    let mut only_new = Vec::new();
     if std::ptr::eq(old, new) {
         return [only_old, only_new];
     }

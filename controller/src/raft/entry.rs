@@ -68,7 +68,8 @@ pub enum EntryError {
 
 /// Encodes an entry.
 pub fn encode(entry: &Entry) -> Result<Batch, EntryError> {
-    let (term, index) = (entry.log_id.leader_id.term, entry.log_id.index);
+    let term = entry.log_id.leader_id.term;
+    let index = entry.log_id.index;
     let position = EntryError::Position { term, index };
     let (Ok(base_offset), Ok(partition_leader_epoch)) = (i64::try_from(index), i32::try_from(term)) else {
         return Err(position);

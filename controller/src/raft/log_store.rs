@@ -210,7 +210,8 @@ impl LogStore {
             log.truncate_fully_and_start_at(start).map_err(io_error)?;
         }
         if log.log_end_offset() < offset(state.state().proven) {
-            let (end, durable_index) = (log.log_end_offset(), state.state().proven);
+            let end = log.log_end_offset();
+            let durable_index = state.state().proven;
             return Err(io_error(format!(
                 "the metadata log ends at {end}, but was durable up to {durable_index}: entries are lost"
             )));
@@ -305,7 +306,8 @@ impl Shared {
             callback.io_completed(Ok(()));
             return Ok(());
         };
-        let (first, end) = (offset(first.log_id.index), offset(last.log_id.index).saturating_add(1));
+        let first = offset(first.log_id.index);
+        let end = offset(last.log_id.index).saturating_add(1);
         if first != log.log_end_offset() {
             // After installing a snapshot from the leader, the log restarts at the next index.
             if log.log_start_offset() != log.log_end_offset() {
@@ -383,7 +385,8 @@ impl RaftLogStorage<MetadataRaft> for LogStore {
         I: IntoIterator<Item = EntryOf<MetadataRaft>> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let (shared, entries) = (self.shared.clone(), entries.into_iter().collect());
+        let shared = self.shared.clone();
+        let entries = entries.into_iter().collect();
         self.change(move |_| shared.write(entries, callback)).await
     }
 

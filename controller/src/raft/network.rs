@@ -282,7 +282,8 @@ impl Peer {
         timeout: Duration,
     ) -> Result<(), Unreachable<MetadataRaft>> {
         if !self.verified {
-            let (transport, node) = (&*self.network.transport, &self.current_node());
+            let transport = &*self.network.transport;
+            let node = &self.current_node();
             let follower = NodeClient { transport, target: self.target, node, timeout };
             self.network.guard.verify(&follower, vote, committed).await.map_err(|error| unreachable(&error))?;
             self.verified = true;

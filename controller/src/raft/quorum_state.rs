@@ -171,7 +171,8 @@ impl QuorumStateFile {
 
     /// Returns a call that writes the state to the slot that was not synced last, and returns the file.
     fn next_write(&mut self) -> impl FnOnce() -> io::Result<Arc<dyn DiskFile>> + use<> {
-        let (slots, slot) = (self.slots.clone(), 1 - self.synced_slot);
+        let slots = self.slots.clone();
+        let slot = 1 - self.synced_slot;
         self.sequence += 1;
         let content = encode(self.sequence, &self.state);
         move || slots.write(slot, &content)
@@ -229,11 +230,16 @@ fn decode(slot: &[u8]) -> Option<(u64, QuorumState)> {
         (bytes.get_u8() != 0, bytes.get_u64(), bytes.get_u64(), bytes.get_u8() != 0);
     let vote = if vote_committed { Vote::new_committed(term, voted_for) } else { Vote::new(term, voted_for) };
     let mut position = || {
-        let (present, term, index) = (bytes.get_u8() != 0, bytes.get_u64(), bytes.get_u64());
+        let present = bytes.get_u8() != 0;
+        let term = bytes.get_u64();
+        let index = bytes.get_u64();
         present.then(|| log_id(term, index))
     };
-    let (committed, purged) = (position(), position());
-    let (proven, directory_id, vote) = (bytes.get_u64(), Uuid(directory_id), has_vote.then_some(vote));
+    let committed = position();
+    let purged = position();
+    let proven = bytes.get_u64();
+    let directory_id = Uuid(directory_id);
+    let vote = has_vote.then_some(vote);
     Some((sequence, QuorumState { node_id, directory_id, vote, committed, purged, proven }))
 }
 

@@ -50,7 +50,8 @@ pub(crate) struct Inspection {
 impl Inspection {
     /// Reads every file. Changes nothing, except that it completes an interrupted replacement. Blocks.
     pub(crate) fn run(storage: &MetadataStorage, node_id: u32, directory_id: Uuid) -> io::Result<Self> {
-        let (disk, dir) = (&*storage.disk, log_store::directory(storage));
+        let disk = &*storage.disk;
+        let dir = log_store::directory(storage);
         if !disk.exists(&dir)? && disk.exists(&storage.log_dir.join(STAGING).join(quorum_state::FILE_NAME))? {
             rename(storage, &storage.log_dir.join(STAGING), &dir)?;
         }
@@ -101,7 +102,8 @@ impl Inspection {
     /// Finds the damage that shows only between files.
     fn compare(&mut self, dir: &Path) {
         self.scan.drop_wrong_terms(self.state.as_ref());
-        let (start, state_file) = (next_index(self.state.and_then(|state| state.purged)), quorum_state::FILE_NAME);
+        let start = next_index(self.state.and_then(|state| state.purged));
+        let state_file = quorum_state::FILE_NAME;
         if self.is_vote_lost() {
             let fault = if self.state.is_some() { "is older than the log" } else { "is missing or corrupt" };
             self.findings.push(format!("{} {fault}", dir.join(state_file).display()));
@@ -180,7 +182,9 @@ impl Inspection {
 
     /// Sets the folder aside and puts its intact part in its place. Blocks.
     pub(crate) fn replace(&self, storage: &MetadataStorage) -> io::Result<()> {
-        let (disk, dir, new) = (&*storage.disk, log_store::directory(storage), storage.log_dir.join(STAGING));
+        let disk = &*storage.disk;
+        let dir = log_store::directory(storage);
+        let new = storage.log_dir.join(STAGING);
         if disk.exists(&new)? {
             disk.remove_dir_all(&new)?;
         }

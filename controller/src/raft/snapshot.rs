@@ -186,7 +186,8 @@ impl Reader {
         if self.remaining.len() < 8 {
             return Err(invalid("the snapshot is truncated inside a block"));
         }
-        let (length, crc) = (self.remaining.get_u32(), self.remaining.get_u32());
+        let length = self.remaining.get_u32();
+        let crc = self.remaining.get_u32();
         let length = usize::try_from(length).ok().filter(|length| *length <= MAX_BLOCK.min(self.remaining.len()));
         let block = self.remaining.split_to(length.ok_or_else(|| invalid("a block is longer than the snapshot"))?);
         if crc32c::crc32c(&block) != crc {
@@ -200,7 +201,8 @@ impl Reader {
 pub fn decode(bytes: Bytes) -> io::Result<SnapshotContent> {
     let mut reader = Reader { remaining: bytes };
     let mut content = decode_header(reader.block()?)?;
-    let (applied_index, changed_index) = (content.image.applied_index, content.image.changed_index);
+    let applied_index = content.image.applied_index;
+    let changed_index = content.image.changed_index;
     let mut count: u64 = 0;
     loop {
         let mut block = reader.block()?;
@@ -231,11 +233,15 @@ fn decode_header(mut block: Bytes) -> io::Result<SnapshotContent> {
         return Err(invalid(format!("unknown snapshot version {version}: written by a newer release?")));
     }
     let mut position = || {
-        let (present, term, index) = (block.get_u8() != 0, block.get_u64(), block.get_u64());
+        let present = block.get_u8() != 0;
+        let term = block.get_u64();
+        let index = block.get_u64();
         present.then(|| log_id(term, index))
     };
-    let (last, membership_id) = (position(), position());
-    let (applied_index, changed_index) = (block.get_i64(), block.get_i64());
+    let last = position();
+    let membership_id = position();
+    let applied_index = block.get_i64();
+    let changed_index = block.get_i64();
     if block.get_u32() as usize != block.len() {
         return Err(invalid("the snapshot's membership is truncated"));
     }
@@ -312,8 +318,11 @@ impl SnapshotStore {
             return Ok(SnapshotData::Memory(bytes.clone()));
         };
         let name = file_name(last);
-        let (path, temporary) = (self.dir.join(&name), self.dir.join(format!("{name}.tmp")));
-        let (content, written, target) = (bytes.clone(), temporary.clone(), path.clone());
+        let path = self.dir.join(&name);
+        let temporary = self.dir.join(format!("{name}.tmp"));
+        let content = bytes.clone();
+        let written = temporary.clone();
+        let target = path.clone();
         let file = self.on_disk(move |store| store.write(&written, &content)).await?;
         file.sync().await?;
         let rename = move |store: &Self| {

@@ -131,7 +131,8 @@ fn vote_part(vote: &Vote) -> Result<VotePart, WireFault> {
 }
 
 fn vote(part: &VotePart) -> Result<Vote, WireFault> {
-    let (term, node) = (unsigned(part.term)?, unsigned(part.node)?);
+    let term = unsigned(part.term)?;
+    let node = unsigned(part.node)?;
     Ok(if part.committed { Vote::new_committed(term, node) } else { Vote::new(term, node) })
 }
 
@@ -294,7 +295,8 @@ pub fn encode_response(response: &WireResponse) -> Result<Bytes, WireFault> {
     Ok(match response {
         WireResponse::Whole(QuorumResponse::Append(response)) => append_response(response)?.to_bytes(0)?,
         WireResponse::Whole(QuorumResponse::Vote(response)) => {
-            let (vote, last) = (vote_part(&response.vote)?, log_part(response.last_log_id.as_ref())?);
+            let vote = vote_part(&response.vote)?;
+            let last = log_part(response.last_log_id.as_ref())?;
             VoteResponseValue { vote, granted: response.vote_granted, last }.to_bytes(0)?
         }
         WireResponse::Whole(QuorumResponse::Snapshot(response)) => {

@@ -31,6 +31,7 @@ impl ConfigRecord {
 /// Returns the record that sets an annotation, or removes it if `value` is `None`. It needs
 /// format level 3.
 pub fn annotation(subject: &str, key: &str, value: Option<&str>) -> MetadataRecord {
-    let (resource_name, value) = (subject.into(), value.map(ByteString::from));
+    let resource_name = subject.into();
+    let value = value.map(ByteString::from);
     ConfigRecord { resource_type: ANNOTATION_TYPE, resource_name, key: key.into(), value }.into()
 }

@@ -45,7 +45,8 @@ impl Survivor {
     }
 
     async fn ask_for_leader(&self, transport: &dyn QuorumTransport, peer: u64) -> Option<QuorumStatus> {
-        let (body, deadline) = (serde_json::to_vec(&Describe).ok()?.into(), self.probe_timeout());
+        let body = serde_json::to_vec(&Describe).ok()?.into();
+        let deadline = self.probe_timeout();
         let call = LeaderCall { name: Describe::NAME.into(), body, deadline, relayed: false };
         match transport.send(peer, &self.address(peer), QuorumRequest::Call(call), deadline).await.ok()? {
             QuorumResponse::Call(response) => serde_json::from_slice(&response.result.ok()?).ok(),
@@ -92,7 +93,8 @@ fn too_old() -> io::Error {
 }
 
 async fn download(client: &NodeClient<'_>) -> io::Result<Bytes> {
-    let (mut bytes, mut identity) = (Vec::new(), None);
+    let mut bytes = Vec::new();
+    let mut identity = None;
     loop {
         let request = ReadSnapshot { offset: bytes.len() as u64 };
         let chunk: SnapshotChunk =

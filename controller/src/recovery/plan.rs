@@ -59,7 +59,8 @@ impl RecoveryPlan {
         let next_broker_epoch = image.next_broker_epoch.saturating_add(BROKER_EPOCH_GAP);
         plan.records.push(BrokerEpochRecord { next_broker_epoch }.into());
         for broker in image.brokers.unfenced().filter(|broker| lost.contains(&broker.id)) {
-            let (broker_id, broker_epoch) = (broker.id, broker.epoch);
+            let broker_id = broker.id;
+            let broker_epoch = broker.epoch;
             plan.records.push(BrokerChangeRecord { broker_id, broker_epoch, fenced: 1, ..Default::default() }.into());
         }
         for topic in image.topics.all() {
@@ -83,7 +84,8 @@ impl RecoveryPlan {
         local: Option<(i32, &LocalReplica)>,
     ) -> PartitionOutcome {
         let surviving = |ids: &[i32]| ids.iter().copied().filter(|id| survives(*id)).collect::<Vec<_>>();
-        let (mut isr, mut elr) = (surviving(&partition.isr), surviving(&partition.elr));
+        let mut isr = surviving(&partition.isr);
+        let mut elr = surviving(&partition.elr);
         if isr.is_empty() {
             isr.extend(elr.pop());
         }

@@ -79,7 +79,8 @@ impl Controller {
     /// Runs the balancer whenever this node is the leader.
     pub(super) async fn run_balancer(self, settings: BalanceSettings) {
         let mut stop = self.running.stop.subscribe();
-        let (mut images, mut metrics) = (self.watch(), self.running.raft.server_metrics());
+        let mut images = self.watch();
+        let mut metrics = self.running.raft.server_metrics();
         let mut balancer: Option<Balancer> = None;
         loop {
             let image = images.borrow_and_update().clone();
@@ -169,7 +170,9 @@ impl Controller {
     /// Finds the moves to cancel, or else plans new ones if that is due. Planning is slow for large clusters, so it
     /// runs off the serving thread.
     async fn plan_round(&self, image: &SharedImage, settings: &BalanceSettings, due: DueWork, own: OwnMoves) -> Round {
-        let (running, image, settings) = (self.running.clone(), image.clone(), settings.clone());
+        let running = self.running.clone();
+        let image = image.clone();
+        let settings = settings.clone();
         let work = move || {
             let reports = running.reports.lock();
             let size = |topic: &Uuid, index| reports.size(&image, *topic, index);

@@ -50,7 +50,9 @@ impl LeaderRequest for BeaconCall {
     async fn answer(self, controller: &Controller) -> Result<Option<Report>, SubmitError> {
         let Some(mut beacon) = self.filter(|beacon| controller.is_member(beacon.node_id)) else { return Ok(None) };
         beacon.missed.retain(|id| controller.is_member(*id));
-        let (sender, report, may_confirm) = (beacon.node_id, beacon.report.take(), !beacon.missed.is_empty());
+        let sender = beacon.node_id;
+        let report = beacon.report.take();
+        let may_confirm = !beacon.missed.is_empty();
         let wants_report = report.is_some() && controller.running.beacons.config.get().is_some();
         controller.on_report(sender, Some(beacon.timeout), report);
         controller.running.beacons.detector.lock().record_beacon(beacon);
@@ -65,9 +67,11 @@ impl Controller {
     /// Sends beacons and, on a voter, watches those of other nodes, until the controller stops. Run it, and the
     /// transport, on a thread that neither clients nor disks can delay.
     pub async fn detect_silence(self, config: SilenceConfig) {
-        let (running, beacons) = (&self.running, &self.running.beacons);
+        let running = &self.running;
+        let beacons = &self.running.beacons;
         let config = beacons.config.get_or_init(|| config);
-        let (node_id, timeout) = (self.status().node_id, config.timeout.max(MIN_TIMEOUT));
+        let node_id = self.status().node_id;
+        let timeout = config.timeout.max(MIN_TIMEOUT);
         *beacons.detector.lock() = SilenceDetector::new(node_id, timeout);
         self.start_links(node_id, timeout);
         let mut ticks = tokio::time::interval(timeout / BEACONS_PER_TIMEOUT);
@@ -176,7 +180,8 @@ impl Controller {
 
     /// Whether this voter should start an election because the leader of `term` is silent.
     pub(super) fn should_replace_silent(&self, leader: i32, term: u64) -> bool {
-        let (beacons, last_index) = (&self.running.beacons, self.last_log_index());
+        let beacons = &self.running.beacons;
+        let last_index = self.last_log_index();
         beacons.config.get().is_some_and(|config| config.elects)
             && beacons.detector.lock().should_replace(leader, term, last_index)
     }

@@ -334,7 +334,8 @@ impl Controller {
     /// Sends a call to the leader or, if none is known, to the next bootstrap node in round-robin order.
     fn forward(&self, call: LeaderCall) -> BoxFuture<'_, SendOutcome> {
         Box::pin(async move {
-            let (local_id, leader) = (*self.running.raft.node_id(), self.running.leader());
+            let local_id = *self.running.raft.node_id();
+            let leader = self.running.leader();
             let known = leader.filter(|leader| *leader != local_id);
             let node = known.and_then(|id| Some((id, self.running.members.get(id)?)));
             // A leader with no announced endpoints may still be one of the bootstrap nodes.
@@ -349,7 +350,8 @@ impl Controller {
             let Some((target, node)) = chosen else {
                 return SendOutcome::NotSent;
             };
-            let (deadline, may_repeat) = (call.deadline, call.is_heartbeat() && known == Some(target));
+            let deadline = call.deadline;
+            let may_repeat = call.is_heartbeat() && known == Some(target);
             let response = tokio::select! {
                 biased;
                 response = self.running.transport.send(target, &node, QuorumRequest::Call(call), deadline) => response,

@@ -37,7 +37,8 @@ impl LeaderRequest for CompareClock {
     type Answer = Comparison;
 
     async fn answer(self, controller: &Controller) -> Result<Comparison, SubmitError> {
-        let (running, image) = (&controller.running, controller.image());
+        let running = &controller.running;
+        let image = controller.image();
         if !running.is_leader() {
             return Err(controller.not_leader());
         }

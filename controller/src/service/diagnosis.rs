@@ -35,9 +35,11 @@ impl Controller {
 
     fn link_problems(&self) -> Vec<String> {
         let local_id = i32::try_from(*self.running.raft.node_id()).unwrap_or(i32::MAX);
-        let (own, quorum) = (self.own_verdict(), self.quorum_problem());
+        let own = self.own_verdict();
+        let quorum = self.quorum_problem();
         let links = self.running.links.links.lock();
-        let (verdict, is_stalled) = (own.or_else(|| links.verdict().cloned()), links.is_stalled());
+        let verdict = own.or_else(|| links.verdict().cloned());
+        let is_stalled = links.is_stalled();
         let unreachable: Vec<i32> =
             links.suspects().into_iter().filter(|id| links.unreachable_brokers.contains_key(id)).collect();
         drop(links);

@@ -75,7 +75,8 @@ impl Controller {
     /// its release does not know the request.
     pub(super) async fn has_lost(&self, target: u64, node_id: i32) -> Option<Option<bool>> {
         let running = &self.running;
-        let (node, timeout) = (&running.members.get(target)?, running.election_timeout * 2);
+        let node = &running.members.get(target)?;
+        let timeout = running.election_timeout * 2;
         let client = NodeClient { transport: &*running.transport, target, node, timeout };
         client.call(ConfirmLoss::NAME, &ConfirmLoss { node_id }).await.ok()
     }

@@ -110,7 +110,8 @@ impl Controller {
     /// That node belongs to an older cluster. This one stops, and the connection must be refused.
     #[doc(hidden)]
     pub fn check_history_claim(&self, sender: i32, claim: &[u8]) -> Result<(), String> {
-        let (running, image) = (&self.running, self.image());
+        let running = &self.running;
+        let image = self.image();
         let id = *running.raft.node_id();
         let claim = serde_json::from_slice::<HistoryClaim>(claim).ok();
         let Some(claim) = claim.filter(|claim| claim.lists_other_disk(id, running.directory_id)) else { return Ok(()) };
@@ -130,7 +131,8 @@ impl Controller {
     /// An older cluster with this id exists.
     #[doc(hidden)]
     pub async fn listen_for_older_cluster(&self) -> Result<(), StartError> {
-        let (running, voters) = (&self.running, &self.running.configured_voters);
+        let running = &self.running;
+        let voters = &self.running.configured_voters;
         if running.forks.is_new && voters.len() <= 2 && voters.contains(running.raft.node_id()) {
             tokio::time::sleep(RECONNECT_TIME).await;
         }
@@ -196,7 +198,8 @@ impl Controller {
 
     /// Warns if the configured voters could form a cluster without one of the actual voters.
     pub(super) fn configuration_problem(&self) -> Option<String> {
-        let (server, configured) = (self.running.server_metrics(), &self.running.configured_voters);
+        let server = self.running.server_metrics();
+        let configured = &self.running.configured_voters;
         let voters: std::collections::BTreeSet<_> = server.membership_config.voter_ids().collect();
         let is_short = configured.contains(&server.id) && configured.is_subset(&voters) && *configured != voters;
         // The Helm chart extends the bootstrap servers of such a node without restarting it.

@@ -81,7 +81,8 @@ impl Controller {
     /// # Errors
     /// The log has diverged from the leader's, or Raft has stopped.
     pub async fn joined(&self) -> Result<(), StartError> {
-        let (mut states, mut metrics) = (self.running.join_state.subscribe(), self.running.raft.server_metrics());
+        let mut states = self.running.join_state.subscribe();
+        let mut metrics = self.running.raft.server_metrics();
         loop {
             let state = states.borrow_and_update().clone();
             match state {

@@ -23,7 +23,8 @@ impl<C: Command> Command for AvoidingFull<C> {
         let mut image = cx.image.clone();
         let mut full = cx.image.brokers.unfenced().filter(|broker| self.full.contains(&broker.id));
         let is_hidden = full.all(|broker| {
-            let (broker_id, broker_epoch) = (broker.id, broker.epoch);
+            let broker_id = broker.id;
+            let broker_epoch = broker.epoch;
             let fence = BrokerChangeRecord { broker_id, broker_epoch, fenced: 1, ..BrokerChangeRecord::default() };
             replay(&mut image, &fence.into()).is_ok()
         });

@@ -176,7 +176,8 @@ impl Controller {
     fn yield_to(&self, verdict: &Verdict) {
         let Ok(leader) = u64::try_from(verdict.leader) else { return };
         if self.running.is_leader() && !self.leads_majority() {
-            let (raft, vote) = (self.running.raft.clone(), Vote::new_committed(verdict.term, leader));
+            let raft = self.running.raft.clone();
+            let vote = Vote::new_committed(verdict.term, leader);
             let heartbeat = AppendEntriesRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };
             // A stalled disk keeps Raft from responding.
             tokio::spawn(tokio::time::timeout(self.running.election_timeout, async move {

@@ -68,7 +68,8 @@ impl Controller {
     }
 
     pub(super) fn storage_problems(&self) -> Vec<String> {
-        let (id, status) = (self.running.raft.node_id(), self.running.repairs.status.lock());
+        let id = self.running.raft.node_id();
+        let status = self.running.repairs.status.lock();
         let restoring = status.restoring.as_ref().map(|cause| {
             format!(
                 "node {id} is restoring its metadata log from the other voters, because {cause}. Start all of them. If \
@@ -87,7 +88,8 @@ impl Controller {
 
     /// Repairs the files whenever a reader meets damage.
     pub(super) async fn repair_on_request(self) {
-        let (running, status) = (&self.running, &self.running.repairs.status);
+        let running = &self.running;
+        let status = &self.running.repairs.status;
         loop {
             let requested = running.guard.log.repair_requested();
             if status.lock().set_aside.is_empty() {
@@ -143,7 +145,8 @@ impl Controller {
     }
 
     async fn try_repair(&self, damaged: &mut Vec<PathBuf>) -> io::Result<()> {
-        let (running, repairs) = (&self.running, &self.running.repairs);
+        let running = &self.running;
+        let repairs = &self.running.repairs;
         self.on_disk(|storage| log_store::create(storage, &log_store::directory(storage))).await?;
         let state = repairs.state.clone();
         if let Some(file) = self.on_disk(move |storage| state.damaged(&*storage.disk)).await? {
@@ -158,7 +161,8 @@ impl Controller {
             self.take_snapshot(deadline).await?;
             repairs.snapshots.lock().await.on_disk(SnapshotStore::remove_damaged).await?;
         }
-        let (log, unreadable) = (running.log.clone(), running.guard.log.retry_failed_read().await);
+        let log = running.log.clone();
+        let unreadable = running.guard.log.retry_failed_read().await;
         let segments = self.on_disk(move |storage| seal_damaged_segments(storage, &log, unreadable)).await?;
         let Some(end) = segments.iter().map(|(_, offsets)| offsets.end).max() else { return Ok(()) };
         self.set_aside(segments.into_iter().map(|(file, _)| file).collect(), damaged).await;
@@ -220,7 +224,8 @@ fn seal_damaged_segments(
     unreadable: Option<i64>,
 ) -> io::Result<Vec<(PathBuf, Range<i64>)>> {
     log.verify_files()?;
-    let (mut offset, end) = (log.log_start_offset(), log.log_end_offset());
+    let mut offset = log.log_start_offset();
+    let end = log.log_end_offset();
     while offset < end {
         let verified = log.verify(offset, u64::MAX, &mut |_| {}).map_err(io::Error::other)?;
         offset = if verified.is_at_end { end } else { verified.next_offset.max(offset + 1) };

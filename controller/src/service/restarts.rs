@@ -60,7 +60,8 @@ impl LeaderRequest for RequestStop {
         }
         // A new leader may not have applied the last broker's shutdown yet.
         controller.confirm_leadership().await?;
-        let (running, image) = (&controller.running, controller.image());
+        let running = &controller.running;
+        let image = controller.image();
         let serving = image.brokers.unfenced().filter(|broker| !broker.in_controlled_shutdown);
         let serving = serving.map(|broker| (broker.id, broker.epoch)).collect();
         let partitions: Vec<_> = image.topics.all().flat_map(|topic| &topic.partitions).map(|one| &**one).collect();
@@ -97,7 +98,8 @@ impl Controller {
     }
 
     async fn check_readiness(&self, auto_join: bool) -> Result<(), Awaited> {
-        let (running, id) = (&self.running, self.status().node_id);
+        let running = &self.running;
+        let id = self.status().node_id;
         let leader = self.describe().await.map_err(|_| Awaited::Quorum)?;
         let node = Starter {
             id,

@@ -46,7 +46,8 @@ impl Controller {
     /// Fences failed brokers whenever this node is the leader. Sleeps until something changes or a session expires.
     pub(super) async fn monitor_sessions(self) {
         let mut stop = self.running.stop.subscribe();
-        let (mut images, mut metrics) = (self.watch(), self.running.raft.server_metrics());
+        let mut images = self.watch();
+        let mut metrics = self.running.raft.server_metrics();
         let mut losses = self.running.losses.subscribe();
         let mut logged = BTreeSet::new();
         loop {
@@ -195,7 +196,9 @@ impl Controller {
     /// Updates the sessions, and probes the brokers that have just disconnected.
     fn review(&self, image: &MetadataImage) -> Review {
         let running = &self.running;
-        let (status, now, is_outranked) = (self.status(), running.started.elapsed(), self.is_outranked());
+        let status = self.status();
+        let now = running.started.elapsed();
+        let is_outranked = self.is_outranked();
         let has_majority = self.leads_majority();
         let mut sessions = running.sessions.lock();
         sessions.follow(image.brokers.unfenced().map(|broker| (broker.id, broker.epoch)), now);

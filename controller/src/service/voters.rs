@@ -213,11 +213,13 @@ impl Controller {
     /// Sends heartbeats, and waits until the nodes that have responded since then are `enough`. Returns `false` after
     /// the timeout. Earlier contact does not count, because a node may have just died.
     async fn roll_call(&self, enough: impl Fn(&dyn Fn(u64) -> bool) -> bool) -> bool {
-        let (started, mut metrics) = (Instant::now(), self.running.raft.metrics());
+        let started = Instant::now();
+        let mut metrics = self.running.raft.metrics();
         let deadline = started + ROLL_CALL_TIMEOUT;
         self.running.raft.trigger().heartbeat().await.ok();
         loop {
-            let (status, elapsed) = (self.status(), started.elapsed().as_millis());
+            let status = self.status();
+            let elapsed = started.elapsed().as_millis();
             let heard =
                 |id| id == status.node_id || status.heard_ms.get(&id).is_some_and(|ago| u128::from(*ago) <= elapsed);
             if enough(&|id| i32::try_from(id).is_ok_and(heard)) {
@@ -242,7 +244,8 @@ impl Controller {
     /// Whenever this node leads, completes any voter change that a previous leader left unfinished. Until then, commits
     /// need majorities of both old and new voters, and no other voter change is possible.
     pub(super) async fn complete_interrupted_changes(self) {
-        let (mut stop, mut metrics) = (self.running.stop.subscribe(), self.running.raft.server_metrics());
+        let mut stop = self.running.stop.subscribe();
+        let mut metrics = self.running.raft.server_metrics();
         loop {
             tokio::select! {
                 _ = stop.wait_for(|stop| *stop) => return,

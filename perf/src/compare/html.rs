@@ -77,7 +77,8 @@ fn goals(page: &mut String, comparison: &Comparison) {
     page.push_str("<tr><th>Goal</th><th>Measured</th><th>Target</th><th>Met</th></tr>");
     for result in results {
         let (class, met) = if result.met { ("yes", "✓") } else { ("no", "✗") };
-        let (name, target) = (escape(&result.name), escape(&result.target));
+        let name = escape(&result.name);
+        let target = escape(&result.target);
         let _ = write!(
             page,
             "<tr><td>{name}</td><td>{}</td><td class=\"text\">{target}</td><td class=\"{class}\">{met}</td></tr>",

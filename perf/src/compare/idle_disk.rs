@@ -46,7 +46,8 @@ impl Disk {
         let clock = Clock::start();
         let mut idle_since = Duration::ZERO;
         while clock.now().saturating_sub(idle_since) < settle {
-            let (before, from) = (self.busy(), clock.now());
+            let before = self.busy();
+            let from = clock.now();
             rustix::fs::sync();
             tokio::time::sleep(POLL_INTERVAL).await;
             let busy = self.busy().zip(before).map_or(Duration::ZERO, |(after, before)| after.saturating_sub(before));

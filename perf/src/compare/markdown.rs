@@ -92,7 +92,9 @@ fn table(text: &mut String, comparison: &Comparison, measured: &WorkloadResults)
         text.push('\n');
     }
     for floor in &floors {
-        let (mb, cpu, per_operation) = (cell(floor.mb_per_s), cell(floor.cpu_s_per_gb), cell(floor.cpu_us));
+        let mb = cell(floor.mb_per_s);
+        let cpu = cell(floor.cpu_s_per_gb);
+        let per_operation = cell(floor.cpu_us);
         let empty_cells = "– |".repeat(2 + references.len() + usize::from(!floors.is_empty()));
         let _ = writeln!(
             text,

@@ -47,7 +47,9 @@ pub(super) fn bars(title: &str, bars: &[Bar], floor: Option<f64>) -> String {
     for (index, Bar { name, colour, spread }) in bars.iter().enumerate() {
         let top = 26.0 + STEP * index as f64;
         let middle = top + BAR / 2.0;
-        let (end, min, max) = (x(spread.median), x(spread.min), x(spread.max));
+        let end = x(spread.median);
+        let min = x(spread.min);
+        let max = x(spread.max);
         // Writing to a string cannot fail.
         let _ = write!(
             svg,
@@ -100,7 +102,8 @@ pub(super) struct Curve {
 /// Draws latency by quantile on logarithmic axes. The x axis ends at the maximum.
 pub(super) fn curves(title: &str, curves: &[Curve]) -> String {
     let values = || curves.iter().flat_map(|curve| &curve.points).map(|(_, ms)| ms.max(MIN_MS));
-    let (min, max) = (values().fold(f64::INFINITY, f64::min), values().fold(0.0, f64::max));
+    let min = values().fold(f64::INFINITY, f64::min);
+    let max = values().fold(0.0, f64::max);
     if max <= 0.0 {
         return String::new();
     }

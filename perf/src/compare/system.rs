@@ -153,7 +153,8 @@ impl System {
         // From here on, dropping `started` stops the broker.
         let mut started = Started { child, pids: Vec::new(), folder };
         started.pids = wait_until_serving(&mut started.child, start, &bootstrap, &output).await?;
-        let (name, pids) = (start.name.clone(), started.pids.clone());
+        let name = start.name.clone();
+        let pids = started.pids.clone();
         let security = security::settings();
         let asking = async { BrokerKind::ask(&mut Connection::open(&bootstrap).await?).await };
         let kind = within(CONNECT_TIMEOUT, asking).await.with_context(|| name.clone())?;

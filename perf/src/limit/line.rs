@@ -76,7 +76,8 @@ fn thread_cpu() -> Duration {
 impl ProbeResult {
     pub(crate) fn of(name: &str, totals: Totals) -> Self {
         let Totals { time, cpu, bytes, operations, latency } = totals;
-        let (seconds, cpu) = (time.as_secs_f64(), cpu.as_secs_f64());
+        let seconds = time.as_secs_f64();
+        let cpu = cpu.as_secs_f64();
         let sized = (bytes > 0 && seconds > 0.0).then_some(bytes as f64);
         Self {
             name: name.to_owned(),

@@ -63,7 +63,8 @@ fn run_client(address: SocketAddr, connections: usize) {
         Ok(stream)
     });
     let Ok(mut streams) = streams.collect::<std::io::Result<Vec<TcpStream>>>() else { return };
-    let (request, mut response) = ([1; REQUEST_BYTES], [0; RESPONSE_BYTES]);
+    let request = [1; REQUEST_BYTES];
+    let mut response = [0; RESPONSE_BYTES];
     loop {
         for stream in &mut streams {
             if stream.write_all(&request).is_err() {

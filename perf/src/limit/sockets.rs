@@ -128,7 +128,9 @@ fn measure_for(time: Duration, bytes: u64, mut work: impl FnMut() -> Result<u64>
     while meter.elapsed() < time / 10 && moved < bytes / 2 {
         moved += work()?;
     }
-    let (meter, before, mut operations) = (Meter::start(), moved, 0);
+    let meter = Meter::start();
+    let before = moved;
+    let mut operations = 0;
     while operations == 0 || (meter.elapsed() < time && moved < bytes) {
         moved += work()?;
         operations += 1;

@@ -96,7 +96,8 @@ impl Log<'_> {
     fn run(&mut self, block: &[u8], time: Duration, bytes: u64) -> Result<Totals> {
         let mut latency = Latencies::new();
         let meter = Meter::start();
-        let (mut operations, size) = (0, block.len() as u64);
+        let mut operations = 0;
+        let size = block.len() as u64;
         let mut started = meter.elapsed();
         while operations == 0 || (started < time && (operations + 1) * size <= bytes) {
             self.append(block)?;
@@ -127,7 +128,8 @@ pub(crate) fn sustained(
 ) -> Result<Totals> {
     let (file, wrap) = pattern.file(folder, config.bytes)?;
     let block = Aligned::new(size);
-    let (file, block) = (&file, block.slice());
+    let file = &file;
+    let block = block.slice();
     let meter = Meter::start();
     let parts: Vec<Result<Totals>> = std::thread::scope(|threads| {
         let started: Vec<_> = (0..in_flight)
@@ -161,7 +163,8 @@ pub(crate) fn many_files(scope: &ProbeConfig, folder: &Path, files: usize, threa
     let logs = logs?;
     let mut latency = Latencies::new();
     let meter = Meter::start();
-    let (mut rounds, mut started) = (0, meter.elapsed());
+    let mut rounds = 0;
+    let mut started = meter.elapsed();
     while rounds == 0 || started < scope.time {
         for log in &logs {
             log.write_all_at(block.slice(), rounds * block.slice().len() as u64)?;

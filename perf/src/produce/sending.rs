@@ -150,7 +150,8 @@ impl RequestWriter {
         }
         let full_at = schedule.pacer.due_at(schedule.sent + self.batch_records as u64 - 1);
         schedule.alarm.sleep_until(&run.clock, full_at.min(due_at + self.linger)).await?;
-        let (now, end) = (run.clock.now(), run.window().end);
+        let now = run.clock.now();
+        let end = run.window().end;
         let due = schedule.pacer.due(now.min(end.saturating_sub(Duration::from_nanos(1))));
         // No records are due if the run was ended during the sleep.
         let due = due.saturating_sub(schedule.sent);

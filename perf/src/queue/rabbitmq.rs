@@ -54,7 +54,8 @@ impl Queue for QuorumQueue {
     async fn consumer(&self, index: usize) -> Result<impl Consumer> {
         let queue = Self::connect(&self.address, self.name.as_str()).await?;
         queue.channel.basic_qos(PREFETCH, Default::default()).await?;
-        let (name, tag) = (self.name.clone(), index.to_string().into());
+        let name = self.name.clone();
+        let tag = index.to_string().into();
         let deliveries = queue.channel.basic_consume(name, tag, Default::default(), FieldTable::default()).await?;
         Ok(Subscription { deliveries, last_tag: None, queue })
     }

@@ -51,7 +51,8 @@ struct Member {
 
 impl Queue for ShareGroup {
     async fn create(name: &str, args: &QueueArgs) -> Result<Self> {
-        let (bootstrap, topics) = (&args.run.bootstrap, [name.to_owned()]);
+        let bootstrap = &args.run.bootstrap;
+        let topics = [name.to_owned()];
         let is_queue = args.kind == QueueKind::Queue;
         let configs =
             [("share.auto.offset.reset", "earliest")].into_iter().chain(QUEUE_CONFIGS.into_iter().filter(|_| is_queue));
@@ -106,7 +107,8 @@ impl Queue for ShareGroup {
 
 impl Publisher for Producer {
     async fn publish(&mut self, messages: Vec<Message>) -> Result<()> {
-        let (mut builder, timestamp) = (BatchBuilder::new(BatchOptions::default()), wall_ms());
+        let mut builder = BatchBuilder::new(BatchOptions::default());
+        let timestamp = wall_ms();
         for Message { value, deliver_at_ms } in messages {
             let header = deliver_at_ms
                 .map(|ms| RecordHeader { key: "goatq-deliver-at".into(), value: Some(ms.to_string().into()) });

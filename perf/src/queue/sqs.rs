@@ -71,7 +71,8 @@ impl StandardQueue {
 
 impl Queue for StandardQueue {
     async fn create(name: &str, args: &QueueArgs) -> Result<Self> {
-        let (address, batch_size) = (args.run.bootstrap.clone(), args.batch_records);
+        let address = args.run.bootstrap.clone();
+        let batch_size = args.batch_records;
         ensure!(batch_size <= MAX_BATCH_SIZE, "--batch-records is {batch_size}; SQS allows at most {MAX_BATCH_SIZE}");
         let request = json!({"QueueName": name, "Attributes": {"VisibilityTimeout": VISIBILITY_SECONDS}});
         let response = Connection::open(&address).await?.call("CreateQueue", &request).await?;

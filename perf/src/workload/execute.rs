@@ -199,7 +199,8 @@ async fn produce_and_consume(
     report.describe_load(&load, rate, partitions.len());
     if workload.task != Task::Produce {
         let BacklogRead { bytes, elapsed, complete } = cold.get().unwrap_or_else(|| progress.backlog_read(&run));
-        let (mb, seconds) = (bytes as f64 / 1e6, elapsed.as_secs_f64());
+        let mb = bytes as f64 / 1e6;
+        let seconds = elapsed.as_secs_f64();
         report.figures.insert("backlog MB/s".to_owned(), if seconds > 0.0 { mb / seconds } else { 0.0 });
         report.figures.insert("backlog MB read".to_owned(), mb);
         report.figures.insert("backlog read to its end (1: yes)".to_owned(), if complete { 1.0 } else { 0.0 });

@@ -173,7 +173,8 @@ fn decode_value(field: &Field) -> TokenStream {
             quote!(r.#method()?)
         }
         (Shape::Scalar(method), Some(nullable)) => {
-            let (method, nullable) = (format_ident!("opt_{method}"), may_be_null(nullable));
+            let method = format_ident!("opt_{method}");
+            let nullable = may_be_null(nullable);
             quote!(r.#method(#nullable)?)
         }
         (Shape::Struct(_), None) => quote!(wire::Message::decode(r, version)?),
@@ -203,7 +204,8 @@ fn encode_value(field: &Field) -> TokenStream {
             quote!(w.#method(self.#name);)
         }
         (Shape::Scalar(method), Some(nullable)) => {
-            let (method, nullable) = (format_ident!("opt_{method}"), may_be_null(nullable));
+            let method = format_ident!("opt_{method}");
+            let nullable = may_be_null(nullable);
             quote!(w.#method(self.#name.as_ref(), #nullable)?;)
         }
         (Shape::Struct(_), None) => quote!(wire::Message::encode(&self.#name, w, version)?;),
@@ -226,7 +228,9 @@ fn decode_tags(tagged: &[&Field]) -> TokenStream {
         return quote!(r.skip_tags()?;);
     }
     let arms = tagged.iter().map(|field| {
-        let (id, target, value) = (field.tag, &field.name, decode_value(field));
+        let id = field.tag;
+        let target = &field.name;
+        let value = decode_value(field);
         let guard = condition(field.versions).map(|condition| quote!(if #condition));
         quote!(#id #guard => message.#target = #value,)
     });
@@ -257,7 +261,8 @@ fn encode_tags(tagged: &[&Field]) -> TokenStream {
         })
         .collect();
     let writes = tagged.iter().zip(&present).map(|(field, present)| {
-        let (id, write) = (field.tag, encode_value(field));
+        let id = field.tag;
+        let write = encode_value(field);
         quote!(if #present { let mark = w.begin_tag(#id); #write w.end_tag(mark)?; })
     });
     quote! {

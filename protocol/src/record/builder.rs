@@ -169,7 +169,8 @@ impl BatchBuilder {
     /// # Errors
     /// Returns [`BuildError`] and leaves the builder unchanged.
     pub fn push_view(&mut self, view: &RecordView) -> Result<(), BuildError> {
-        let (key, value) = (view.key.as_deref(), view.value.as_deref());
+        let key = view.key.as_deref();
+        let value = view.value.as_deref();
         let record = NewRecord { timestamp: view.timestamp, key, value, headers: &[] };
         self.push_with(view.offset, record, (view.header_count, &view.encoded_headers))
     }

@@ -111,7 +111,8 @@ impl EndTxnMarker {
         let options =
             BatchOptions { producer_id, producer_epoch, transactional: true, control: true, ..BatchOptions::default() };
         let mut builder = BatchBuilder::new(options);
-        let (key, value) = (self.record_type().to_key(), self.to_value());
+        let key = self.record_type().to_key();
+        let value = self.to_value();
         builder.push(NewRecord { timestamp: timestamp_ms, key: Some(&key), value: Some(&value), headers: &[] })?;
         builder.build_batch()
     }

@@ -50,7 +50,9 @@ pub(super) fn validate(batch: &Batch, rules: Validation) -> Result<RecordStats, 
     if header.last_offset_delta.checked_add(1) != Some(header.record_count) {
         return Err(BatchError::InvalidHeader(HeaderFault::LastOffsetDelta));
     }
-    let (mut min_timestamp, mut max_timestamp, mut max_timestamp_delta) = (i64::MAX, i64::MIN, 0);
+    let mut min_timestamp = i64::MAX;
+    let mut max_timestamp = i64::MIN;
+    let mut max_timestamp_delta = 0;
     let mut invalid = None;
     let scanned = batch.scan_records(rules.limits, |record| {
         if record.offset_delta != record.index {

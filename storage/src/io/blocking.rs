@@ -114,7 +114,8 @@ impl Pool {
 impl Threads {
     /// Runs a call on the pool. It is queued on the first poll and then runs even if the future is dropped.
     fn run<T: Send + 'static>(&self, call: impl FnOnce() -> io::Result<T> + Send + 'static) -> IoFuture<T> {
-        let (pool, slots) = (self.pool.clone(), self.slots.clone());
+        let pool = self.pool.clone();
+        let slots = self.slots.clone();
         Box::pin(async move {
             let slot = slots.acquire_owned().await.map_err(io::Error::other)?;
             let (reply, result) = oneshot::channel();

@@ -158,7 +158,8 @@ fn lengths(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
 }
 
 fn names(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
-    let (a, b) = (dir.join("a"), dir.join("b"));
+    let a = dir.join("a");
+    let b = dir.join("b");
     create_file(disk, &a, b"first")?;
     create_file(disk, &b, b"second!")?;
     let replaced = disk.open(&b, OpenMode::Read)?;
@@ -189,7 +190,8 @@ fn names(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
 }
 
 fn moving(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
-    let (from, target_dir) = (dir.join("file"), dir.join("there"));
+    let from = dir.join("file");
+    let target_dir = dir.join("there");
     disk.create_dir_all(&target_dir)?;
     create_file(disk, &from, b"content")?;
     create_file(disk, &target_dir.join("file"), b"replaced")?;
@@ -252,7 +254,8 @@ fn filled(byte: u8, blocks: usize) -> AlignedBuffer {
 }
 
 async fn direct(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
-    let (path, block) = (dir.join("file"), ALIGNMENT as u64);
+    let path = dir.join("file");
+    let block = ALIGNMENT as u64;
     assert_fails(disk.open_direct(&dir.join("no/file"), OpenMode::Create), ErrorKind::NotFound);
     assert_fails(disk.open_direct(dir, OpenMode::Create), ErrorKind::IsADirectory);
     let file = disk.open_direct(&path, OpenMode::Create)?;
@@ -369,7 +372,8 @@ async fn concurrent_operations(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     }
     // Cancelled operations do not affect other callers.
     for file in &files {
-        let (mut sync, mut read) = (file.sync(), file.read(0, 20_000));
+        let mut sync = file.sync();
+        let mut read = file.read(0, 20_000);
         poll_once(&mut sync);
         poll_once(&mut read);
     }

@@ -321,7 +321,9 @@ impl<D: Driver> DiskFile for OsFile<D> {
     }
 
     fn write_at(&self, slices: &[IoSlice<'_>], offset: u64) -> io::Result<()> {
-        let (mut offset, mut index, mut skip) = (offset, 0, 0);
+        let mut offset = offset;
+        let mut index = 0;
+        let mut skip = 0;
         while let Some(first) = slices.get(index) {
             if skip == first.len() {
                 (index, skip) = (index + 1, 0);
@@ -353,7 +355,9 @@ impl<D: Driver> DiskFile for OsFile<D> {
     }
 
     fn read(&self, offset: u64, len: usize) -> IoFuture<Bytes> {
-        let (file, driver, sync) = (self.file.clone(), self.driver.clone(), self.sync);
+        let file = self.file.clone();
+        let driver = self.driver.clone();
+        let sync = self.sync;
         let this = OsFile { file, driver, sync, read_ahead_disabled: AtomicBool::new(true) };
         Box::pin(async move {
             let remaining = this.len()?.saturating_sub(offset);

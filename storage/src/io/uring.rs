@@ -82,7 +82,8 @@ impl SharedRing {
         let inbox = Arc::new(Mutex::new(Inbox::default()));
         let (report, started) = mpsc::channel();
         let thread = thread::Builder::new().name("disk-ring".to_owned()).stack_size(128 << 10).spawn({
-            let (wake, inbox) = (wake.clone(), inbox.clone());
+            let wake = wake.clone();
+            let inbox = inbox.clone();
             move || {
                 // Create the ring on the thread that will be its only issuer.
                 let (ring, outcome) = match Ring::new(MAX_IN_FLIGHT, wake, false) {
@@ -158,7 +159,8 @@ pub(super) struct Pending {
 impl RingDriver {
     fn run(&self, operation: Operation) -> impl Future<Output = io::Result<Operation>> + Send + 'static {
         let shared = &self.rings[self.next.fetch_add(1, Ordering::Relaxed) % self.rings.len()];
-        let (handle, slots) = (shared.handle.clone(), shared.slots.clone());
+        let handle = shared.handle.clone();
+        let slots = shared.slots.clone();
         async move {
             let slot = own::slots().unwrap_or(slots).acquire_owned().await.map_err(io::Error::other)?;
             let (reply, result) = oneshot::channel();

@@ -298,7 +298,8 @@ impl LogDir {
             log_start_offset: offsets.log_start_offset,
             first_dirty_offset: offsets.first_dirty_offset,
         };
-        let (resources, checkpoints) = (&self.resources, self.checkpoints.clone());
+        let resources = &self.resources;
+        let checkpoints = self.checkpoints.clone();
         let opened =
             Log::open_unsynced(resources, &self.commit, checkpoints, request.listener, options, &hints, now_ms);
         let (log, unsynced) = opened?;

@@ -80,7 +80,9 @@ pub(super) fn parse(content: &[u8]) -> Result<Offsets, String> {
 
 fn parse_line(line: &str) -> Option<(String, i64)> {
     let mut words = line.split_ascii_whitespace();
-    let (topic, partition, offset) = (words.next()?, words.next()?, words.next()?);
+    let topic = words.next()?;
+    let partition = words.next()?;
+    let offset = words.next()?;
     let (partition, offset): (i32, i64) = (partition.parse().ok()?, offset.parse().ok()?);
     (words.next().is_none() && partition >= 0 && offset >= 0).then(|| (partition_dir(topic, partition), offset))
 }

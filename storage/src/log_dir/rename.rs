@@ -25,7 +25,8 @@ impl LogDir {
         mut renamed: impl FnMut(i32),
     ) -> io::Result<()> {
         let names = |topic| partitions.iter().map(|partition| partition_dir(topic, *partition)).collect::<Vec<_>>();
-        let (sources, targets) = (names(from), names(to));
+        let sources = names(from);
+        let targets = names(to);
         if self.health.is_poisoned() {
             return Err(io::Error::other("the log directory is offline"));
         }

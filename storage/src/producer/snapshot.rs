@@ -125,8 +125,10 @@ impl Cursor<'_> {
     }
 
     fn batch(&mut self) -> Result<BatchMetadata, SnapshotError> {
-        let (last_sequence, last_offset) = (self.i32()?, self.i64()?);
-        let (offset_delta, timestamp) = (self.i32()?, self.i64()?);
+        let last_sequence = self.i32()?;
+        let last_offset = self.i64()?;
+        let offset_delta = self.i32()?;
+        let timestamp = self.i64()?;
         Ok(BatchMetadata { last_sequence, last_offset, offset_delta, timestamp })
     }
 

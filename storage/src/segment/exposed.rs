@@ -51,7 +51,8 @@ impl Segment {
         let copy = needs_copy.then(|| self.log.path().with_extension("log.tmp"));
         let truncation = Truncation { segment: self, disk, copy };
         if let Some(path) = &truncation.copy {
-            let (source, copy) = (self.log.get()?, disk.open(path, OpenMode::Create)?);
+            let source = self.log.get()?;
+            let copy = disk.open(path, OpenMode::Create)?;
             copy.truncate(0)?;
             let mut buffer = vec![0; FULL_SCAN_WINDOW];
             for position in (0..len).step_by(FULL_SCAN_WINDOW) {

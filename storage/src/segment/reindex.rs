@@ -99,7 +99,8 @@ impl Reader<'_> {
             None => Cursor::new(view.segment.log.get()?, view.segment.base_offset, 0, view.end, HEADER_WINDOW),
         };
         let indexed = last.map_or(0, |last| u64::try_from(last.position).unwrap_or(0));
-        let (mut batches, mut bytes) = (0, 0);
+        let mut batches = 0;
+        let mut bytes = 0;
         let mut entry_seen = view.summary.time_entries == 0;
         let mut jumped = false;
         loop {
@@ -143,7 +144,8 @@ impl Reader<'_> {
             let Some(entry) = offsets.get::<OffsetEntry>(number).await? else { return Ok(None) };
             let window = if tail.is_none() { HEADER_WINDOW } else { BATCH_HEADER_LEN };
             let Some(mut cursor) = self.seek_entry(view, entry, window).await? else { return Ok(None) };
-            let (position, floor) = (cursor.position(), cursor.floor());
+            let position = cursor.position();
+            let floor = cursor.floor();
             match cursor.next().await {
                 Ok(Some(found)) if found.header.max_timestamp <= view.summary.max_timestamp => {}
                 Err(ScanError::Io(error)) => return Err(error.into()),
@@ -208,7 +210,8 @@ impl Reader<'_> {
         let mut builder = IndexBuilder::new(segment.base_offset, self.interval);
         let mut is_whole = true;
         loop {
-            let (position, floor) = (cursor.position(), cursor.floor());
+            let position = cursor.position();
+            let floor = cursor.floor();
             match cursor.next_verified().await {
                 Ok(Some(found)) => {
                     builder.add(found.position, &found.header);
@@ -288,7 +291,8 @@ pub(crate) struct IndexCheck {
 impl IndexCheck {
     /// Starts with the content of the offset index and of the time index.
     pub(crate) fn new(base_offset: i64, interval: u32, files: [&[u8]; 2], expected: Option<IndexSummary>) -> Self {
-        let (offsets, times) = (decode::<OffsetEntry>(files[0]), decode::<TimeEntry>(files[1]));
+        let offsets = decode::<OffsetEntry>(files[0]);
+        let times = decode::<TimeEntry>(files[1]);
         let is_short = expected.is_some_and(|expected| {
             (offsets.len() as u64) < expected.offset_entries || (times.len() as u64) < expected.time_entries
         });

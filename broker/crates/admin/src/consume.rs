@@ -244,7 +244,8 @@ impl Cursor {
             |index: usize, from: &Decoded| Some(Reverse((from.records.front()?.timestamp, from.partition, index)));
         let mut heads: BinaryHeap<_> =
             fetched.iter().enumerate().filter_map(|(index, from)| head(index, from)).collect();
-        let (mut records, mut bytes) = (Vec::new(), 0);
+        let mut records = Vec::new();
+        let mut bytes = 0;
         while records.len() < limits.max_records
             && bytes < limits.max_bytes
             && let Some(Reverse((_, _, index))) = heads.pop()
@@ -305,7 +306,8 @@ impl Admin {
             let mut failure = None;
             let responses = self.fetch_from_leaders(cursor, limits, sweep.as_deref(), &mut failure).await?;
             let mut sizes = BatchSizes::default();
-            let (mut fetched, mut budget) = (Vec::new(), MAX_DECODED_BYTES);
+            let mut fetched = Vec::new();
+            let mut budget = MAX_DECODED_BYTES;
             for data in responses {
                 let partition = data.partition_index;
                 let Some(&resume) = cursor.next.get(&partition) else { continue };

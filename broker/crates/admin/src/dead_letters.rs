@@ -172,7 +172,8 @@ impl Admin {
             let message = format!("choose at most {MAX_CHOSEN} dead letters, or run `goatq queue redrive`");
             return Err(AdminError::new(ErrorKind::Invalid, message));
         }
-        let (topic, mut totals) = (self.dead_letter_topic(queue).await?, Totals::default());
+        let topic = self.dead_letter_topic(queue).await?;
+        let mut totals = Totals::default();
         let read = self.share_group(queue).await?.topics();
         let mut selections = Vec::new();
         for &id in chosen {

@@ -132,8 +132,10 @@ impl Admin {
     /// Also returns lines about the scrubber and passwords that are no risks.
     pub fn doctor_with_notes(&self) -> LocalBoxFuture<'_, Result<(Vec<Finding>, Vec<String>)>> {
         Box::pin(async move {
-            let (survey, topics) = (self.survey().await?, self.topics(None).await?);
-            let (cluster, serving) = (&survey.cluster, survey.serving());
+            let survey = self.survey().await?;
+            let topics = self.topics(None).await?;
+            let cluster = &survey.cluster;
+            let serving = survey.serving();
             let scrub_status = ScrubRequest::new(Operation::Status);
             let (faults, configs, transactions, certificates, mirrors, tiering, mut scrubbers, moves) = tokio::join!(
                 self.faults(&survey),

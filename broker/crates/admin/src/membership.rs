@@ -133,14 +133,16 @@ impl Membership {
 
     async fn send(&self, admin: &Admin, member_epoch: i32) -> Result<Heartbeat> {
         let coordinator = admin.coordinator(&self.group).await?;
-        let (group_id, member_id) = (self.group.clone(), self.member_id.clone());
+        let group_id = self.group.clone();
+        let member_id = self.member_id.clone();
         let subscribed_topic_names = Some(self.topics.iter().map(|topic| topic.as_str().into()).collect());
         if self.group_type == GroupType::Share {
             let request =
                 ShareGroupHeartbeatRequest { group_id, member_id, member_epoch, rack_id: None, subscribed_topic_names };
             let response = admin.send(coordinator, &request, 1).await?;
             check(response.error_code, response.error_message.as_deref()).map_err(on_topic("Describe"))?;
-            let (epoch, interval_ms) = (response.member_epoch, response.heartbeat_interval_ms);
+            let epoch = response.member_epoch;
+            let interval_ms = response.heartbeat_interval_ms;
             return Ok(Heartbeat { epoch, interval_ms, assignment: response.assignment });
         }
         let held = self.assignment.iter().map(|(topic_id, partitions)| HeldPartitions {
@@ -158,7 +160,8 @@ impl Membership {
         };
         let response = admin.send(coordinator, &request, 1).await?;
         check(response.error_code, response.error_message.as_deref()).map_err(on_topic("Describe"))?;
-        let (epoch, interval_ms) = (response.member_epoch, response.heartbeat_interval_ms);
+        let epoch = response.member_epoch;
+        let interval_ms = response.heartbeat_interval_ms;
         Ok(Heartbeat { epoch, interval_ms, assignment: response.assignment })
     }
 

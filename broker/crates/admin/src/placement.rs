@@ -18,7 +18,9 @@ use super::{Admin, AdminError, ErrorKind, Result, Target, check, single};
 impl Admin {
     /// Returns the balancer's view of the cluster, treating `draining` as drained too.
     pub async fn load(&self, draining: &[i32]) -> Result<Load> {
-        let (cluster, dirs, mut drained) = (self.cluster().await?, self.log_dirs(true).await?, self.drained().await?);
+        let cluster = self.cluster().await?;
+        let dirs = self.log_dirs(true).await?;
+        let mut drained = self.drained().await?;
         drained.extend(draining);
         // A move may start or end meanwhile. If it were not listed, its old and new replicas would all seem to stay.
         let mut moves = self.reassignments().await?;
@@ -57,7 +59,8 @@ impl Admin {
     /// Estimates how much the new replicas of these reassignments still lack.
     pub async fn bytes_to_copy(&self, moves: &[Reassignment]) -> Result<u64> {
         let dirs = self.log_dirs(true).await?;
-        let (sizes, mut copied) = (partition_sizes(&dirs), BTreeMap::new());
+        let sizes = partition_sizes(&dirs);
+        let mut copied = BTreeMap::new();
         for dir in &dirs {
             copied.extend(dir.replicas.iter().map(|it| ((dir.broker, (it.topic.as_str(), it.partition)), it.bytes)));
         }
@@ -98,7 +101,8 @@ impl Admin {
     pub async fn apply_changes(&self, changes: &[ReplicaChange]) -> Result<()> {
         let mut topics: BTreeMap<&str, Vec<ReassignablePartition>> = BTreeMap::new();
         for change in changes {
-            let (partition_index, replicas) = (change.partition, Some(change.to.clone()));
+            let partition_index = change.partition;
+            let replicas = Some(change.to.clone());
             topics.entry(&change.topic).or_default().push(ReassignablePartition { partition_index, replicas });
         }
         let topics = topics.into_iter().map(|(name, partitions)| ReassignableTopic { name: name.into(), partitions });

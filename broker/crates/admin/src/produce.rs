@@ -232,7 +232,9 @@ impl Producer<'_> {
         for &index in &queue.indexes[..queue.batch_length] {
             let NewRecord { timestamp, key, value, headers, .. } = &records[index];
             let headers = headers.iter().cloned().map(|(key, value)| RecordHeader { key: key.into(), value });
-            let (key, value, headers) = (key.as_deref(), value.as_deref(), &headers.collect::<Vec<_>>());
+            let key = key.as_deref();
+            let value = value.as_deref();
+            let headers = &headers.collect::<Vec<_>>();
             builder.push(record::NewRecord { timestamp: *timestamp, key, value, headers })?;
         }
         builder.build()

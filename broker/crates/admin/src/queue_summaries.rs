@@ -54,7 +54,8 @@ impl QueueSummary {
         let mut problems: BTreeSet<_> = partitions.iter().filter_map(|row| row.dead_letter_error.clone()).collect();
         problems.extend(partitions.iter().filter_map(QueuePartition::obstacle));
         problems.extend(group.error.as_ref().map(ToString::to_string));
-        let (reported, expected) = (partitions.len(), group.offsets.iter().filter_map(|row| row.committed).count());
+        let reported = partitions.len();
+        let expected = group.offsets.iter().filter_map(|row| row.committed).count();
         if reported < expected {
             problems.insert(format!("the figures cover {reported} of {expected} partitions"));
         }

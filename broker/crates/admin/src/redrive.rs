@@ -203,7 +203,9 @@ impl Redrive<'_> {
             }
         }
         let mut by_topic: BTreeMap<String, Outgoing> = BTreeMap::new();
-        let (mut count, mut bytes, unavailable) = (0, 0, self.totals.unavailable);
+        let mut count = 0;
+        let mut bytes = 0;
+        let unavailable = self.totals.unavailable;
         while count < max_records
             && bytes < LIMITS.max_bytes
             && let Some(mut letter) = self.fetched.pop_front()

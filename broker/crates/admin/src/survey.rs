@@ -49,7 +49,8 @@ impl Admin {
     /// Contacts all brokers at once, fenced ones included. Later requests go to the one with the newest metadata.
     pub fn survey(&self) -> LocalBoxFuture<'_, Result<Survey>> {
         Box::pin(async move {
-            let (first, mut contacts) = (self.cluster().await?, BTreeMap::new());
+            let first = self.cluster().await?;
+            let mut contacts = BTreeMap::new();
             let cluster = async {
                 self.contact_new_brokers(&first, &mut contacts).await;
                 let Some(informed) = best_informed(&contacts) else { return Ok(first.clone()) };

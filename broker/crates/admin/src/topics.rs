@@ -122,7 +122,8 @@ impl Topic {
     pub fn partition(&self, index: i32) -> Result<&Partition> {
         let position = self.partitions.binary_search_by_key(&index, |partition| partition.partition);
         position.map(|position| &self.partitions[position]).map_err(|_| {
-            let (name, last) = (&self.name, self.partitions.len().saturating_sub(1));
+            let name = &self.name;
+            let last = self.partitions.len().saturating_sub(1);
             AdminError::new(ErrorKind::NotFound, format!("topic {name} has no partition {index}; the last is {last}"))
         })
     }
@@ -293,7 +294,8 @@ impl Admin {
         self.call(Target::Any, &request, 7, |response| {
             let result = single(response.topics)?;
             check(result.error_code, result.error_message.as_deref())?;
-            let (partitions, replication_factor) = (result.num_partitions, result.replication_factor);
+            let partitions = result.num_partitions;
+            let replication_factor = result.replication_factor;
             Ok(CreatedTopic { name: topic.name.clone(), partitions, replication_factor })
         })
         .await

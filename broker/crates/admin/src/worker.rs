@@ -298,7 +298,8 @@ impl Worker<'_> {
         };
         let response = self.send_fetch(leader, &request, partitions.clone()).await?;
         self.lock_ms = response.acquisition_lock_timeout_ms;
-        let (mut jobs, mut failure) = (Vec::new(), None);
+        let mut jobs = Vec::new();
+        let mut failure = None;
         for topic in response.responses {
             for data in topic.partitions {
                 match self.jobs_of(topic.topic_id, data).await {
@@ -311,9 +312,11 @@ impl Worker<'_> {
     }
 
     async fn jobs_of(&mut self, topic_id: Uuid, data: ShareFetchedPartition) -> Result<Vec<Job>> {
-        let (topic, partition) = (self.topic(topic_id)?.name.clone(), data.partition_index);
+        let topic = self.topic(topic_id)?.name.clone();
+        let partition = data.partition_index;
         check_partition(&topic, partition, data.error_code, data.error_message.as_deref()).map_err(on_topic("Read"))?;
-        let (mut jobs, mut gaps) = (Vec::new(), Vec::new());
+        let mut jobs = Vec::new();
+        let mut gaps = Vec::new();
         for acquired in data.acquired_records {
             let records = decode_range(partition, data.records.clone(), acquired.first_offset..=acquired.last_offset);
             let unreadable =
@@ -380,7 +383,8 @@ impl Worker<'_> {
         batches: &[AcknowledgementBatch],
     ) -> Result<()> {
         let topic = self.topic(topic_id)?;
-        let (name, leader) = (topic.name.clone(), topic.leader(partition_index)?);
+        let name = topic.name.clone();
+        let leader = topic.leader(partition_index)?;
         if !self.sessions.contains_key(&leader) {
             // A renewal opens the session without taking a job.
             let partitions = self.partitions_by_leader().remove(&leader).unwrap_or_default();
@@ -404,7 +408,8 @@ impl Worker<'_> {
     }
 
     fn acknowledge_request(&self, share_session_epoch: i32) -> ShareAcknowledgeRequest {
-        let (group_id, member_id) = (Some(self.shared.group.clone()), Some(self.shared.member_id.clone()));
+        let group_id = Some(self.shared.group.clone());
+        let member_id = Some(self.shared.member_id.clone());
         ShareAcknowledgeRequest { group_id, member_id, share_session_epoch, ..Default::default() }
     }
 

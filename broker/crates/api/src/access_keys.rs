@@ -80,7 +80,8 @@ pub(crate) async fn revoke_all(cx: &RequestContext, user: &str) -> Result<(), Wi
         return Ok(());
     }
     catch_up(cx).await?;
-    let (image, principal) = (cx.node.image(), format!("User:{user}"));
+    let image = cx.node.image();
+    let principal = format!("User:{user}");
     let ids: Vec<_> = AccessKey::all(&image).filter(|(_, key)| key.principal == principal).map(|(id, _)| id).collect();
     for id in ids {
         revoke(cx, id).await?;
@@ -97,6 +98,7 @@ fn wire_error(error: SwapError) -> WireError {
 }
 
 fn describe(id: &str, key: &AccessKey) -> DescribedKey {
-    let (principal, expires_ms) = (key.principal.as_str().into(), key.expires_ms.unwrap_or(-1));
+    let principal = key.principal.as_str().into();
+    let expires_ms = key.expires_ms.unwrap_or(-1);
     DescribedKey { id: id.into(), principal, created_ms: key.created_ms, expires_ms }
 }

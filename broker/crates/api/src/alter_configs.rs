@@ -43,10 +43,13 @@ fn as_changes(resource: &AlterConfigsResource) -> Vec<ConfigChange> {
 }
 
 pub(crate) async fn handle(cx: &RequestContext, request: AlterConfigsRequest) -> AlterConfigsResponse {
-    let (mut responses, mut changes, mut submitted) = (Vec::new(), Vec::new(), Vec::new());
+    let mut responses = Vec::new();
+    let mut changes = Vec::new();
+    let mut submitted = Vec::new();
     let identity = |resource: &AlterConfigsResource| (resource.resource_type, resource.resource_name.clone());
     let repeated = duplicates(request.resources.iter().map(identity));
-    let (mut affects_tls, mut claims) = (false, Claims::replacing());
+    let mut affects_tls = false;
+    let mut claims = Claims::replacing();
     for resource in request.resources {
         let configs = resource.configs.iter().map(|config| (&config.name, config.value.is_none()));
         match check_form(repeated.contains(&identity(&resource)), configs)

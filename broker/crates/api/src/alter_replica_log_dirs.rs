@@ -18,7 +18,9 @@ use super::RequestContext;
 
 async fn lacks_space(cx: &RequestContext, name: &ReplicaName, path: &str) -> bool {
     let Some(partition) = cx.node.partitions.get(&name.0, name.1) else { return false };
-    let (directories, name, path) = (cx.node.directories.clone(), name.clone(), path.to_owned());
+    let directories = cx.node.directories.clone();
+    let name = name.clone();
+    let path = path.to_owned();
     cx.node.offload.run(move || directories.lacks_space(&name, &path, partition.log().size())).await
 }
 
@@ -29,7 +31,8 @@ async fn request_move(cx: &RequestContext, name: ReplicaName, path: &str) -> Err
     if lacks_space(cx, &name, path).await {
         return ErrorCode::KafkaStorageError;
     }
-    let (directories, partitions) = (&cx.node.directories, &cx.node.partitions);
+    let directories = &cx.node.directories;
+    let partitions = &cx.node.partitions;
     let is_local = partitions.get(&name.0, name.1).is_some_and(|partition| !partition.is_failed());
     let exists = cx.node.image().topics.by_name(&name.0).is_some_and(|topic| topic.partition(name.1).is_some());
     match directories.request_move(name.clone(), path, is_local) {

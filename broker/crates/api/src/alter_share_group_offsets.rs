@@ -68,7 +68,9 @@ async fn alter(
             let outcome = outcomes.get(&(topic_id, entry.partition_index)).cloned().unwrap_or_else(unknown);
             let (error_code, error_message) = error_fields(outcome);
             if error_code == 0 {
-                let (name, index, offset) = (&topic.topic_name, entry.partition_index, entry.start_offset);
+                let name = &topic.topic_name;
+                let index = entry.partition_index;
+                let offset = entry.start_offset;
                 let details = format_args!("topic={name} partition={index} start_offset={offset}");
                 cx.log_change("altered share group offset", group, details);
             }

@@ -34,12 +34,14 @@ pub(crate) async fn handle(cx: &RequestContext, request: ApiVersionsRequest) -> 
         error => return ApiVersionsResponse { error_code: error.code(), ..ApiVersionsResponse::default() },
     }
     if !request.client_software_name.is_empty() {
-        let (name, version) = (&request.client_software_name, &request.client_software_version);
+        let name = &request.client_software_name;
+        let version = &request.client_software_version;
         cx.connection
             .extensions()
             .keep(|| ClientSoftware { name: format!("{name:.255}"), version: format!("{version:.255}") });
     }
-    let (image, on_controller) = (cx.node.image(), cx.is_controller_listener());
+    let image = cx.node.image();
+    let on_controller = cx.is_controller_listener();
     // Before version 4, clients cannot handle a feature whose minimum version is 0 (KAFKA-17011).
     let lowest = if cx.api_version < 4 { 1 } else { 0 };
     let supported = SupportedFeatures::current();

@@ -47,7 +47,8 @@ async fn respond(cx: &RequestContext, body: Bytes, records: &mut Bytes) -> Resul
             request.json.len()
         )));
     }
-    let (node, mirrors) = (&*cx.node, &cx.node.mirrors);
+    let node = &*cx.node;
+    let mirrors = &cx.node.mirrors;
     let call = serde_json::from_slice(&request.json).map_err(|_| invalid())?;
     rights::check(cx, &call)?;
     Ok(match call {
@@ -135,7 +136,8 @@ fn site(node: &Node, caller: &str) -> Site {
 }
 
 fn describe(node: &Node, caller: &str) -> ClusterDescription {
-    let (image, topics) = (node.image(), node.mirrors.describe_topics());
+    let image = node.image();
+    let topics = node.mirrors.describe_topics();
     let described: BTreeSet<_> = topics.iter().map(|topic| topic.id).collect();
     let restoring =
         image.topics.iter().filter(|it| !described.contains(&it.id) && image.topics.mirrors().is_read_only(it.id));

@@ -64,7 +64,9 @@ type HeartbeatOutcome = Result<HeartbeatResult, GroupError>;
 
 async fn leave(cx: &RequestContext, request: ConsumerGroupHeartbeatRequest) -> HeartbeatOutcome {
     let returns = request.member_epoch == LEAVE_GROUP_STATIC_MEMBER_EPOCH;
-    let (group, member, instance) = (request.group_id, request.member_id, request.instance_id);
+    let group = request.group_id;
+    let member = request.member_id;
+    let instance = request.instance_id;
     cx.node.groups.consumer_leave(ConsumerLeave { group, member, instance, is_temporary: returns }).await
 }
 
@@ -102,7 +104,8 @@ async fn join_or_heartbeat(cx: &RequestContext, request: ConsumerGroupHeartbeatR
 /// Lets the coordinator check which topics the client may describe.
 fn describable_topics(cx: &RequestContext) -> TopicFilter {
     let Some(access) = cx.authorizer().cloned() else { return TopicFilter::default() };
-    let (principal, address) = (cx.connection.login.principal().to_owned(), cx.connection.peer.ip().to_canonical());
+    let principal = cx.connection.login.principal().to_owned();
+    let address = cx.connection.peer.ip().to_canonical();
     TopicFilter::new(move |topic| {
         access.allows(
             PrincipalContext { principal: &principal, address },

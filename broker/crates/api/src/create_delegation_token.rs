@@ -57,7 +57,8 @@ async fn create(
     request: &CreateDelegationTokenRequest,
     owner: &TokenPrincipal,
 ) -> Result<CreateDelegationTokenResponse, ErrorCode> {
-    let (config, now_ms) = (token_config(cx)?, cx.node.clock.wall_ms());
+    let config = token_config(cx)?;
+    let now_ms = cx.node.clock.wall_ms();
     let token_id = Entropy::from_seed(cx.node.sasl.users.random()).uuid().to_string();
     let hmac = config.hmac(&token_id);
     let max_timestamp_ms = now_ms.saturating_add(limited(request.max_lifetime_ms, config.max_lifetime_ms));

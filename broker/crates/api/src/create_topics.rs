@@ -65,7 +65,8 @@ fn failed(name: ByteString, code: ErrorCode, message: ByteString) -> CreatableTo
 
 fn created(cx: &RequestContext, name: ByteString, topic: CreatedTopic) -> CreatableTopicResult {
     if !cx.is_authorized(AclOperation::DescribeConfigs, ResourceType::Topic, &name) {
-        let (topic_id, topic_config_error_code) = (topic.id, ErrorCode::TopicAuthorizationFailed.code());
+        let topic_id = topic.id;
+        let topic_config_error_code = ErrorCode::TopicAuthorizationFailed.code();
         let configs = Some(Vec::new());
         return CreatableTopicResult { name, topic_id, configs, topic_config_error_code, ..Default::default() };
     }

@@ -43,7 +43,8 @@ struct Deleted {
 impl Deleted {
     /// Returns what the metadata must still record for other replicas.
     fn unrecorded(&self, cx: &RequestContext) -> Option<(Uuid, i32, LogStart)> {
-        let (topic_id, index) = (self.partition.topic_id(), self.partition.index());
+        let topic_id = self.partition.topic_id();
+        let index = self.partition.index();
         let start = LogStart { offset: self.offset, leader_epoch: self.leader_epoch };
         let is_needed = !self.is_tiered && self.partition.is_replicated();
         (is_needed && start.is_unrecorded(&cx.node.image(), topic_id, index)).then_some((topic_id, index, start))

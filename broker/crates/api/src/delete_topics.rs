@@ -62,7 +62,8 @@ pub(crate) async fn handle(cx: &RequestContext, request: DeleteTopicsRequest) ->
         let charged = known.map_or(Ok(()), |known| quota.charge(&known.name, known.partitions.len()));
         charged.map_err(|error| responses.push(result(topic.clone(), Some(error)))).is_ok()
     });
-    let (delete, retention_ms) = (DeleteTopics { topics: topics.clone() }, cx.node.config.deleted_topic_retention_ms());
+    let delete = DeleteTopics { topics: topics.clone() };
+    let retention_ms = cx.node.config.deleted_topic_retention_ms();
     let submitted = if retention_ms == 0 {
         submit(cx, delete, request.timeout_ms).await
     } else if cx.node.image().features.allows(Gate::Undelete) {

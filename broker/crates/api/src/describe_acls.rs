@@ -16,7 +16,8 @@ pub(crate) async fn handle(cx: &RequestContext, request: DescribeAclsRequest) ->
     let acl_filter = match acl_filter {
         Ok(acl_filter) => acl_filter,
         Err((code, message)) => {
-            let (error_code, error_message) = (code.code(), Some(message));
+            let error_code = code.code();
+            let error_message = Some(message);
             return DescribeAclsResponse { error_code, error_message, ..DescribeAclsResponse::default() };
         }
     };
@@ -29,7 +30,8 @@ pub(crate) async fn handle(cx: &RequestContext, request: DescribeAclsRequest) ->
             operation: acl.operation.id(),
             permission_type: permission(acl),
         };
-        let (kind, pattern) = (acl.resource_type.id(), acl.pattern_type.id());
+        let kind = acl.resource_type.id();
+        let pattern = acl.pattern_type.id();
         let is_same = |last: &&mut DescribeAclsResource| {
             (last.resource_type, last.pattern_type, &last.resource_name) == (kind, pattern, &acl.resource_name)
         };

@@ -24,7 +24,8 @@ pub(crate) async fn handle(cx: &RequestContext, request: DescribeClientQuotasReq
     let criteria = match parse_filter(&request.components) {
         Ok(criteria) => criteria,
         Err((code, message)) => {
-            let (error_code, error_message) = (code.code(), Some(message));
+            let error_code = code.code();
+            let error_message = Some(message);
             return DescribeClientQuotasResponse { error_code, error_message, ..Default::default() };
         }
     };

@@ -155,7 +155,8 @@ fn listener_overrides(
 }
 
 fn group(cx: &RequestContext, group: &ConfigResource, options: &DescribeOptions<'_>) -> Vec<Described> {
-    let (image, none) = (cx.node.image(), BTreeMap::new());
+    let image = cx.node.image();
+    let none = BTreeMap::new();
     let overrides = image.config(group).unwrap_or(&none);
     cx.node.config.with_layers(|layers| describe::group(overrides, layers, |key| options.includes(key)))
 }

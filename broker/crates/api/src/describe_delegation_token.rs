@@ -41,7 +41,8 @@ fn principals(token: &DelegationTokenRecord) -> impl Iterator<Item = &ByteString
 }
 
 fn describe(token: &DelegationTokenRecord, config: &TokenConfig) -> DescribedDelegationToken {
-    let (owner, requester) = (split(&token.owner), split(&token.requester));
+    let owner = split(&token.owner);
+    let requester = split(&token.requester);
     DescribedDelegationToken {
         principal_type: owner.principal_type,
         principal_name: owner.principal_name,

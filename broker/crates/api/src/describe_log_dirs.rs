@@ -126,7 +126,8 @@ pub(crate) async fn handle(cx: &RequestContext, request: DescribeLogDirsRequest)
     if let Err(error) = cx.check_cluster(AclOperation::Describe) {
         return DescribeLogDirsResponse { error_code: error.code(), ..Default::default() };
     }
-    let (directories, partitions) = (cx.node.directories.clone(), cx.node.partitions.clone());
+    let directories = cx.node.directories.clone();
+    let partitions = cx.node.partitions.clone();
     let context = DescribeContext {
         image: cx.node.image(),
         directories,

@@ -76,10 +76,13 @@ pub(crate) async fn handle(
     cx: &RequestContext,
     request: IncrementalAlterConfigsRequest,
 ) -> IncrementalAlterConfigsResponse {
-    let (mut responses, mut updates, mut submitted) = (Vec::new(), Vec::new(), Vec::new());
+    let mut responses = Vec::new();
+    let mut updates = Vec::new();
+    let mut submitted = Vec::new();
     let identity = |resource: &AlterConfigsResource| (resource.resource_type, resource.resource_name.clone());
     let repeated = duplicates(request.resources.iter().map(identity));
-    let (mut affects_tls, mut claims) = (false, Claims::default());
+    let mut affects_tls = false;
+    let mut claims = Claims::default();
     for resource in request.resources {
         let configs = resource.configs.iter().map(|config| {
             let deletes = ConfigOperation::from_id(config.config_operation) == Some(ConfigOperation::Delete);

@@ -23,7 +23,8 @@ pub(crate) async fn handle(
         let mut partitions = Vec::new();
         for entry in topic.partitions {
             let key = ShareKey { group: request.group_id.clone(), topic: topic.topic_id, partition: entry.partition };
-            let (state_epoch, start_offset) = (entry.state_epoch, entry.start_offset);
+            let state_epoch = entry.state_epoch;
+            let start_offset = entry.start_offset;
             let initialize = ShareRequest::Initialize { key: key.clone(), state_epoch, start_offset };
             partitions.push(partition_state_result(
                 entry.partition,

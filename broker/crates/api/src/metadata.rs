@@ -186,7 +186,8 @@ async fn find_by_name(cx: &RequestContext, name: ByteString, create_by: Option<I
     } else if topic_name::check(&name).is_err() {
         ErrorCode::InvalidTopicException
     } else if let Some(deadline) = create_by {
-        let (mut quota, defaults) = (MutationQuota::new(cx, KafkaApi::Metadata, true), cx.node.config.current());
+        let mut quota = MutationQuota::new(cx, KafkaApi::Metadata, true);
+        let defaults = cx.node.config.current();
         if InternalTopic::from_name(&name).is_none()
             && quota.charge(&name, usize::try_from(defaults.topics.num_partitions).unwrap_or(0)).is_err()
         {

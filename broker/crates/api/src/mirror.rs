@@ -153,7 +153,8 @@ async fn remove(cx: &RequestContext, options: &Remove) -> Result<Removal, Mirror
 
 fn export(cx: &RequestContext, kinds: &[ConfigKind], known: &str) -> Result<Exported, MirrorError> {
     let denied = |code, what: &str| MirrorError::new(code, format!("Copying {what}."));
-    let (image, has_users) = (cx.node.image(), kinds.contains(&ConfigKind::ScramUser));
+    let image = cx.node.image();
+    let has_users = kinds.contains(&ConfigKind::ScramUser);
     if has_users {
         cx.check_cluster(AclOperation::Alter).map_err(|code| denied(code, "users needs Alter on the cluster"))?;
     }

@@ -74,7 +74,8 @@ async fn fetch(
     let by_id = cx.api_version >= TOPIC_ID_VERSION;
     let mut unknown = Vec::new();
     let topics = requested.topics.map(|topics| {
-        let (mut known, mut passes) = (Vec::new(), few_repeats());
+        let mut known = Vec::new();
+        let mut passes = few_repeats();
         for mut topic in topics {
             match name(&image, by_id, &topic) {
                 Some((name, id)) => match may_describe(&name) {

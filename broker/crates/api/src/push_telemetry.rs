@@ -18,7 +18,8 @@ pub(crate) async fn handle(cx: &RequestContext, request: PushTelemetryRequest) -
 }
 
 async fn push(cx: &RequestContext, request: PushTelemetryRequest) -> Result<(), TelemetryError> {
-    let (node, client) = (cx.node.clone(), client(cx, request.client_instance_id));
+    let node = cx.node.clone();
+    let client = client(cx, request.client_instance_id);
     let subscription = node.metrics.clients.subscription(&node.image(), &client);
     let codec = node.metrics.clients.admit_push(&client, &subscription, &request, node.clock.monotonic())?;
     let limit = u64::from(max_bytes(cx).unsigned_abs());

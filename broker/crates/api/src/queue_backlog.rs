@@ -39,7 +39,8 @@ async fn respond(cx: &RequestContext, request: QueueBacklogRequest) -> Result<Qu
     let right = if operation == EXPORT { AclOperation::Describe } else { AclOperation::Read };
     cx.require_on_group(right, &group, "This")?;
     cx.require_on_topic(right, &topic, "This")?;
-    let (image, shares) = (cx.node.image(), &cx.node.shares);
+    let image = cx.node.image();
+    let shares = &cx.node.shares;
     if !image.features.allows(Gate::KeptJobs) {
         let message = format!(
             "This needs format level {level}; raise it with `goatq cluster upgrade`.",

@@ -147,7 +147,8 @@ impl Target<'_> {
             return Ok(Response { needed_bytes, ..Default::default() });
         }
         self.wait_for_memory(queue.next_size(), memory).await?;
-        let (holder, lock) = (Holder::from(terms.holder), lock_duration(terms.lock_ms));
+        let holder = Holder::from(terms.holder);
+        let lock = lock_duration(terms.lock_ms);
         let ReceiveTerms { is_repeatable, keeps_order, .. } = *terms;
         // A lock of no duration lasts until the records are loaded.
         let request = Receive {

@@ -17,7 +17,8 @@ pub(crate) async fn handle(cx: &RequestContext, request: ReadShareGroupStateRequ
     if is_ignored(cx, &request.group_id, request.topics.iter().map(|topic| topic.partitions.len())) {
         return ReadShareGroupStateResponse::default();
     }
-    let (mut results, mut passes) = (Vec::new(), few_repeats());
+    let mut results = Vec::new();
+    let mut passes = few_repeats();
     for topic in request.topics {
         let mut partitions = Vec::new();
         for entry in topic.partitions {

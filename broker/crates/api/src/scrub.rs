@@ -39,7 +39,8 @@ fn encode(status: &ScrubStatus) -> Result<ScrubResponse, WireError> {
 }
 
 fn selection(cx: &RequestContext, request: &ScrubRequest) -> Result<Selection, WireError> {
-    let (image, mut selection) = (cx.node.image(), Selection::default());
+    let image = cx.node.image();
+    let mut selection = Selection::default();
     for topic in &request.topics {
         let id = image.topics.id_of(topic).ok_or_else(|| refusal(ErrorCode::UnknownTopicOrPartition))?;
         selection.topics.insert(id);
@@ -85,7 +86,8 @@ async fn verify(cx: &RequestContext, request: &ScrubRequest) -> Result<ScrubResp
         return Err((ErrorCode::PolicyViolation, "Too many verifications are running. Wait until one ends.".into()));
     };
     if let Some(topic) = topic {
-        let (partition, broker) = (request.partition, request.source);
+        let partition = request.partition;
+        let broker = request.source;
         cx.log_change("picked replica", format_args!("{topic}-{partition}"), format_args!("broker={broker}"));
     }
     encode(&status)

@@ -196,7 +196,8 @@ fn response(
             },
             Err((code, message)) => {
                 let current_leader = current_leader(cx, (topic, partition), code.code(), &mut response.node_endpoints);
-                let (error_code, error_message) = (code.code(), Some(message));
+                let error_code = code.code();
+                let error_message = Some(message);
                 ShareFetchedPartition { error_code, error_message, current_leader, ..empty(partition) }
             }
         };

@@ -63,7 +63,8 @@ pub(crate) async fn handle(cx: &RequestContext, request: ShareGroupHeartbeatRequ
 }
 
 async fn leave(cx: &RequestContext, request: ShareGroupHeartbeatRequest) -> Result<HeartbeatResult, GroupError> {
-    let (group, member) = (request.group_id, request.member_id);
+    let group = request.group_id;
+    let member = request.member_id;
     match cx.node.groups.share(&group.clone(), ShareGroupRequest::Leave { group, member }).await? {
         ShareGroupResponse::Heartbeat(result) => Ok(result.result),
         _ => Err(GroupError::Unexpected),

@@ -46,10 +46,12 @@ async fn heartbeat(
     check_fields(&request).map_err(|message| (ErrorCode::InvalidRequest, message.into()))?;
     request.topology.iter().try_for_each(topology::validate).map_err(invalid_topology)?;
 
-    let (group, image) = (request.group_id.clone(), cx.node.image());
+    let group = request.group_id.clone();
+    let image = cx.node.image();
     let overrides = image.config(&ConfigResource::group(&*group));
     let settings = cx.node.config.with_layers(|layers| StreamsSettings::build(overrides, layers));
-    let (client_id, client_host) = (cx.client_id.clone().unwrap_or_default(), client_host(cx));
+    let client_id = cx.client_id.clone().unwrap_or_default();
+    let client_host = client_host(cx);
     let heartbeat = StreamsHeartbeat { request, version: cx.api_version, client_id, client_host, settings, image };
     match call(cx, &group, StreamsRequest::Heartbeat(Box::new(heartbeat))).await? {
         StreamsResponse::Heartbeat { mut response, missing_topics } => {
@@ -85,7 +87,8 @@ fn check_topics(cx: &RequestContext, topology: &Topology) -> Result<(), WireErro
 
 fn check_fields(request: &StreamsGroupHeartbeatRequest) -> Result<(), &'static str> {
     let is_blank = |text: &ByteString| text.trim().is_empty();
-    let (epoch, joins) = (request.member_epoch, request.member_epoch == 0);
+    let epoch = request.member_epoch;
+    let joins = request.member_epoch == 0;
     let tasks = [&request.active_tasks, &request.standby_tasks, &request.warmup_tasks];
     let mut subtopologies = request.topology.iter().flat_map(|topology| &topology.subtopologies);
     let faults = [

@@ -66,7 +66,8 @@ async fn write_offsets(
     if commit.group.is_empty() {
         return Err(ErrorCode::InvalidGroupId);
     }
-    let (topic, index) = (InternalTopic::ConsumerOffsets.name(), cx.node.groups.partition_of(&commit.group));
+    let topic = InternalTopic::ConsumerOffsets.name();
+    let index = cx.node.groups.partition_of(&commit.group);
     let log = cx.node.partitions.get(topic, index).filter(|log| log.is_leader()).ok_or(ErrorCode::NotCoordinator)?;
     if log.is_producer_fenced(producer) {
         return Err(ErrorCode::InvalidProducerEpoch);

@@ -93,7 +93,8 @@ async fn undelete(cx: &RequestContext, request: UndeleteRequest) -> Result<(), W
     }
     let command = UndeleteTopic { deletion: (&deletion).into(), name: name.clone(), force };
     let result = if cx.node.image().features.allows(Gate::Annotations) {
-        let (now_ms, grace_ms) = (cx.node.clock.wall_ms(), cx.node.config.undelete_grace_ms());
+        let now_ms = cx.node.clock.wall_ms();
+        let grace_ms = cx.node.config.undelete_grace_ms();
         submit(cx, UndeleteWithGrace { undelete: command, now_ms, grace_ms }, 0).await?
     } else {
         submit(cx, command, 0).await?

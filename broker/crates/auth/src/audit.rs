@@ -145,7 +145,9 @@ impl AuditLog {
     /// Records a change that a mirror copied from its source. No client caused it, and the source bounds the rate.
     pub fn mirror_change(&self, mirror: &str, action: &'static str, resource: &str, details: &str) {
         self.change.lock().events += 1;
-        let (principal, resource, details) = (format!("Mirror:{mirror}"), bounded(resource), optional(details));
+        let principal = format!("Mirror:{mirror}");
+        let resource = bounded(resource);
+        let details = optional(details);
         tracing::info!(target: "audit", event = "change", principal, resource, details, "{action}");
     }
 }

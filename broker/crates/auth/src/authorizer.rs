@@ -221,7 +221,9 @@ impl Authorizer {
             return true;
         }
         let rules = Arc::clone(&self.rules.read());
-        let (mut allowed, mut denied, mut has_rules) = (false, false, false);
+        let mut allowed = false;
+        let mut denied = false;
+        let mut has_rules = false;
         rules.visit_matching(kind, name, |rules| {
             has_rules = true;
             let named = naming(rules, client.principal).chain(naming(rules, WILDCARD_PRINCIPAL));
@@ -282,7 +284,8 @@ impl Authorizer {
                 false
             });
         }
-        let (shared, none) = (named.remove(WILDCARD_PRINCIPAL).unwrap_or_default(), BTreeSet::new());
+        let shared = named.remove(WILDCARD_PRINCIPAL).unwrap_or_default();
+        let none = BTreeSet::new();
         let users = named.iter().map(|(principal, own)| (&**principal, own));
         std::iter::once((WILDCARD_PRINCIPAL, &none)).chain(users).find_map(|(principal, own)| {
             let mut addresses = std::iter::once(&UNUSED_ADDRESS).chain(own).chain(&shared).copied();

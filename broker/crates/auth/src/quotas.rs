@@ -241,7 +241,8 @@ impl Limits {
 
     /// Finds the most specific quota that matches a client, in Kafka's order of precedence.
     fn quota_of(&self, quota_type: QuotaType, user: &str, client_id: &str) -> Option<(Entity, f64)> {
-        let (user, client_id) = (ByteString::from(user), ByteString::from(client_id));
+        let user = ByteString::from(user);
+        let client_id = ByteString::from(client_id);
         let (users, clients) =
             ([EntityName::Named(user), EntityName::Default], [EntityName::Named(client_id), EntityName::Default]);
         let of_user = users.iter().flat_map(|user| {

@@ -172,7 +172,8 @@ impl Users {
         let token = image.delegation_tokens().get(challenge.user()).filter(|token| !token.is_expired(now_ms));
         let (token, config) = token.zip(self.config.tokens.as_ref()).ok_or(AuthenticationError::DelegationToken)?;
         let (_, response) = challenge.with_password(&BASE64.encode(config.hmac(&token.token_id))).finish(proof)?;
-        let (principal, expiry_ms) = (token.owner.to_string(), Some(token.expiry_timestamp_ms));
+        let principal = token.owner.to_string();
+        let expiry_ms = Some(token.expiry_timestamp_ms);
         Ok(SaslStep::Complete(response.into(), Identity { principal, expiry_ms, is_delegated: true }))
     }
 

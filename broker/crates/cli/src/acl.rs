@@ -160,7 +160,8 @@ impl Selection {
     }
 
     async fn matching(&self, admin: &Admin) -> anyhow::Result<Vec<Acl>> {
-        let (principals, resources) = (self.principals(), self.resources());
+        let principals = self.principals();
+        let resources = self.resources();
         let any_operation = self.operation.is_empty() && !self.producer && !self.consumer;
         let mut acls = admin.acls(&AclFilter::default()).await?;
         acls.retain(|acl| {

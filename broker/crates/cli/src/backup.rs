@@ -191,7 +191,8 @@ impl SourceArgs {
 
     /// Returns the only repository, or the one that has `backup`.
     async fn repository(&self, client: &ClientArgs, backup: Option<&str>) -> anyhow::Result<Repository> {
-        let (mut found, location) = (self.repositories(client).await?, &self.store.location);
+        let mut found = self.repositories(client).await?;
+        let location = &self.store.location;
         found.retain(|repository| backup.is_none_or(|id| repository.backups.contains_key(id)));
         if found.len() > 1 {
             let ids = found.iter().map(|repository| repository.cluster_id.as_str()).collect::<Vec<_>>().join(", ");
@@ -210,7 +211,8 @@ impl SelectionArgs {
             });
             patterns.collect()
         };
-        let (topics, excluded_topics) = (compile(&self.topics)?, compile(&self.exclude_topics)?);
+        let topics = compile(&self.topics)?;
+        let excluded_topics = compile(&self.exclude_topics)?;
         Ok(Selection { topics, excluded_topics, skipped: self.skip.clone() })
     }
 }
@@ -240,14 +242,16 @@ fn with_lines(first: String, label: &str, lines: &[String]) -> String {
 
 async fn create(admin: &Admin, client: &ClientArgs, arguments: &CreateArgs) -> anyhow::Result<ExitCode> {
     let CreateArgs { store, selection, full } = arguments;
-    let (selection, settings) = (selection.compile()?, store.settings(client)?);
+    let selection = selection.compile()?;
+    let settings = store.settings(client)?;
     let location = settings.to_string();
     let options = CreateOptions { selection, full: *full, parallel: store.parallel, location, planted: None };
     let bucket = Bucket::open(&settings)?;
     let created =
         with_progress("backing up", async |meter| admin.create_backup(&bucket, &options, meter).await).await?;
     client.finish(&created, || {
-        let (backup, copied) = (&created.backup, size(created.copied_bytes));
+        let backup = &created.backup;
+        let copied = size(created.copied_bytes);
         let topics = count(backup.topics.len(), "topic");
         let text = format!("Created backup {} of {topics} ({}); copied {copied}.", backup.id, size(backup.bytes));
         with_lines(text, "Warning", &created.warnings)
@@ -277,7 +281,8 @@ async fn restore(admin: &Admin, client: &ClientArgs, arguments: &RestoreArgs) ->
     let restored =
         with_progress("restoring", async |meter| admin.restore_backup(&source, &options, meter).await).await?;
     client.finish(&restored, || {
-        let (topics, groups) = (count(restored.topics.len(), "topic"), count(restored.groups.len(), "group"));
+        let topics = count(restored.topics.len(), "topic");
+        let groups = count(restored.groups.len(), "group");
         let from = format!("from backup {} as of {}", restored.backup, restored.time);
         let text = match options.dry_run {
             true => format!("Would restore {topics} {from}."),
@@ -292,7 +297,8 @@ async fn restore(admin: &Admin, client: &ClientArgs, arguments: &RestoreArgs) ->
 }
 
 async fn list(client: &ClientArgs, source: &SourceArgs, topic: Option<&String>) -> anyhow::Result<ExitCode> {
-    let (mut backups, mut is_complete) = (Vec::new(), true);
+    let mut backups = Vec::new();
+    let mut is_complete = true;
     for repository in source.repositories(client).await? {
         for overview in repository.overviews().await {
             match overview {
@@ -307,7 +313,8 @@ async fn list(client: &ClientArgs, source: &SourceArgs, topic: Option<&String>) 
     backups.retain(|backup| topic.is_none_or(|topic| backup.topics.contains(topic)));
     let mut table = Table::new(&["BACKUP", "CLUSTER", "TIME", "TOPICS", "PARTITIONS", "SIZE"]);
     for backup in &backups {
-        let (topics, bytes) = (backup.topics.len(), size(backup.bytes));
+        let topics = backup.topics.len();
+        let bytes = size(backup.bytes);
         table.row(&[&backup.id, &backup.cluster_id, &backup.time, &topics, &backup.partitions, &bytes]);
     }
     client.print(&backups, || table.or("There are no backups."))?;
@@ -315,13 +322,15 @@ async fn list(client: &ClientArgs, source: &SourceArgs, topic: Option<&String>) 
 }
 
 async fn verify(client: &ClientArgs, source: &SourceArgs, backup: Option<&str>, all: bool) -> anyhow::Result<ExitCode> {
-    let (repository, parallel) = (source.repository(client, backup).await?, source.store.parallel);
+    let repository = source.repository(client, backup).await?;
+    let parallel = source.store.parallel;
     let chosen = backup.unwrap_or(repository.newest()?);
     let ids = repository.backups.keys().filter(|id| all || *id == chosen).cloned().collect();
     let verified = with_progress("verifying", async |meter| repository.verify(ids, parallel, meter).await).await;
     client.print(&verified, || {
         let subject = if all { count(verified.backups.len(), "backup") } else { format!("backup {chosen}") };
-        let (segments, problems) = (count(verified.segments, "segment"), count(verified.problems.len(), "problem"));
+        let segments = count(verified.segments, "segment");
+        let problems = count(verified.problems.len(), "problem");
         let text = format!("Checked {subject} ({segments}, {}): {problems}.", size(verified.bytes));
         with_lines(text, "Problem", &verified.problems)
     })?;

@@ -254,7 +254,8 @@ impl ClientArgs {
         let connector = TcpConnector { servers, security: security.clone(), accepts_old_kafka: self.accepts_old_kafka };
         let admin = Admin::new(Arc::new(connector), client_id, self.retry());
         let portable = self.accepts_old_kafka.then(|| admin.portable());
-        let (deadline, mut progress) = (Instant::now() + self.wait.unwrap_or_default(), Progress::new());
+        let deadline = Instant::now() + self.wait.unwrap_or_default();
+        let mut progress = Progress::new();
         loop {
             if let Err(error) = security.await_token().await {
                 let is_unavailable = matches!(error, SaslError::Unavailable(_));
@@ -343,7 +344,8 @@ impl ClientArgs {
         names: &[String],
         action: impl AsyncFn(&str) -> admin::Result<(&'static str, String)>,
     ) -> anyhow::Result<ExitCode> {
-        let (mut outcomes, mut failure) = (Vec::new(), None);
+        let mut outcomes = Vec::new();
+        let mut failure = None;
         for name in names {
             outcomes.push(match action(name).await {
                 Ok((status, sentence)) => {

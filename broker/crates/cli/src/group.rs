@@ -211,7 +211,8 @@ fn description(group: &Group) -> String {
     let mut members = Table::new(&["MEMBER", "INSTANCE", "CLIENT", "HOST", "ASSIGNMENT"]);
     for member in &group.members {
         let topics = member.assignment.iter().map(|(topic, partitions)| format!("{topic}:{}", list(partitions)));
-        let (instance, assignment) = (optional(member.instance_id.as_ref()), topics.collect::<Vec<_>>().join(" "));
+        let instance = optional(member.instance_id.as_ref());
+        let assignment = topics.collect::<Vec<_>>().join(" ");
         members.row(&[&member.id, &instance, &member.client_id, &member.host, &assignment]);
     }
     format!("{summary}\n{}\n{}", members.or("No members."), lags(std::slice::from_ref(group)))

@@ -371,7 +371,8 @@ async fn promote(client: &ClientArgs, admin: &Admin, arguments: &PromoteArgs) ->
     });
     // Gaps are checked last, when the groups have stopped, so waiting does not help.
     let is_blocked_by_gaps = |promotion: &Promotion| !accept_gaps && !promotion.gaps.is_empty();
-    let (started, mut progress) = (Instant::now(), Progress::new());
+    let started = Instant::now();
+    let mut progress = Progress::new();
     let promotion = loop {
         let promotion: Promotion = admin.mirror(&call).await?;
         match promotion

@@ -138,7 +138,8 @@ pub fn run(args: &ClientArgs, command: &ProfileCommand) -> anyhow::Result<ExitCo
 }
 
 fn create(args: &ClientArgs, name: &str, update: bool) -> anyhow::Result<ExitCode> {
-    let (path, all) = (path(name)?, args.profile_properties()?);
+    let path = path(name)?;
+    let all = args.profile_properties()?;
     if path.exists() && !update {
         let message = format!("profile {name} already exists; pass --update to replace it");
         return Err(AdminError::new(ErrorKind::AlreadyExists, message).into());
@@ -168,9 +169,12 @@ fn list(args: &ClientArgs) -> anyhow::Result<ExitCode> {
         entries.iter().map(fs::DirEntry::path).filter(|path| path.extension().is_some_and(|it| it == EXTENSION));
     let mut names = Vec::from_iter(files.filter_map(|path| Some(path.file_stem()?.to_str()?.to_owned())));
     names.sort();
-    let (default, mut table, mut rows) = (default_name()?, Table::new(&["PROFILE", "BROKERS", "DEFAULT"]), Vec::new());
+    let default = default_name()?;
+    let mut table = Table::new(&["PROFILE", "BROKERS", "DEFAULT"]);
+    let mut rows = Vec::new();
     for name in names {
-        let (servers, is_default) = (read(&name)?.remove(SERVERS), default.as_ref() == Some(&name));
+        let servers = read(&name)?.remove(SERVERS);
+        let is_default = default.as_ref() == Some(&name);
         table.row(&[&name, &optional(servers.as_ref()), &optional(is_default.then_some("yes"))]);
         rows.push(json!({ "name": name, "bootstrap_servers": servers, "default": is_default }));
     }

@@ -31,7 +31,8 @@ impl Progress {
 
     /// Shows the current result of `text` until `work` completes.
     pub(crate) async fn following<T>(text: impl Fn() -> String, work: impl Future<Output = T>) -> T {
-        let (mut progress, mut work) = (Self::new(), Box::pin(work));
+        let mut progress = Self::new();
+        let mut work = Box::pin(work);
         loop {
             match tokio::time::timeout(POLL_INTERVAL, &mut work).await {
                 Ok(result) => return result,

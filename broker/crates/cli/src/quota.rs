@@ -103,7 +103,8 @@ impl EntityArgs {
 pub async fn run(admin: &Admin, args: &ClientArgs, command: &QuotaCommand) -> anyhow::Result<ExitCode> {
     match command {
         QuotaCommand::List(entity) => {
-            let (mut quotas, parts) = (admin.quotas().await?, entity.parts());
+            let mut quotas = admin.quotas().await?;
+            let parts = entity.parts();
             quotas.retain(|quota| parts.iter().all(|(kind, name)| quota.entity.get(kind) == Some(name)));
             args.finish(&quotas, || table(&quotas))
         }
@@ -116,7 +117,8 @@ pub async fn run(admin: &Admin, args: &ClientArgs, command: &QuotaCommand) -> an
             args.finish(&set, || table(&set))
         }
         QuotaCommand::Delete { entity, keys } => {
-            let (entity, mut quotas) = (entity.required()?, admin.quotas().await?);
+            let entity = entity.required()?;
+            let mut quotas = admin.quotas().await?;
             quotas.retain_mut(|quota| {
                 quota.values.retain(|key, _| keys.is_empty() || keys.contains(key));
                 quota.entity == entity && !quota.values.is_empty()

@@ -44,7 +44,8 @@ impl Show {
     async fn show(&self, admin: &Admin) -> anyhow::Result<ExitCode> {
         let brokers = if self.broker.is_empty() { admin.cluster().await?.live_brokers() } else { self.broker.clone() };
         let responses = join_all(brokers.iter().map(async |id| admin.configs(&Resource::Broker(*id)).await)).await;
-        let (mut rows, mut status) = (BTreeMap::new(), ExitCode::SUCCESS);
+        let mut rows = BTreeMap::new();
+        let mut status = ExitCode::SUCCESS;
         for (id, entries) in brokers.into_iter().zip(responses) {
             let Ok(entries) = entries.map_err(|error| status = exit::report(&error.into())) else { continue };
             if let Some(key) = self.keys.iter().find(|key| entries.iter().all(|entry| entry.name != **key)) {

@@ -81,12 +81,14 @@ impl List {
             let hint = "No subjects. Create one with `goatq schema register SUBJECT FILE`.";
             return args.finish(&subjects, || table.or(hint));
         };
-        let (mut table, mut versions) = (Table::new(&["VERSION", "ID", "TYPE", "GUID", "STATE"]), Vec::new());
+        let mut table = Table::new(&["VERSION", "ID", "TYPE", "GUID", "STATE"]);
+        let mut versions = Vec::new();
         for version in admin.subject_versions(subject, self.deleted).await? {
             let selector = Selector::Version { subject: subject.clone(), version: Some(version) };
             let StoredSchema { registration, definition } = admin.schema(&selector).await?;
             let state = if registration.deleted { "deleted" } else { "active" };
-            let (id, guid) = (optional(registration.id), optional(registration.guid.as_ref()));
+            let id = optional(registration.id);
+            let guid = optional(registration.guid.as_ref());
             table.row(&[&version, &id, &definition.schema_type, &guid, &state]);
             versions.push(registration);
         }

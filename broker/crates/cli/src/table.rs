@@ -49,7 +49,9 @@ impl Display for Table {
 /// Escapes text that starts in column `indent`, and wraps it on a terminal. A `command` stays on one line.
 pub(crate) fn wrap(text: &str, indent: usize) -> String {
     let columns = rustix::termios::tcgetwinsize(std::io::stdout()).map_or(0, |size| usize::from(size.ws_col));
-    let (mut wrapped, mut column, mut quoted) = (String::new(), indent, false);
+    let mut wrapped = String::new();
+    let mut column = indent;
+    let mut quoted = false;
     let is_break = |character: char| {
         quoted ^= character == '`';
         character == ' ' && !quoted

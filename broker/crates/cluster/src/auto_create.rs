@@ -161,7 +161,8 @@ impl AutoCreate {
 
     /// Like [`Self::topic`], with config overrides.
     pub async fn topic_with(&self, name: &str, configs: &[(&str, &str)]) -> Result<Uuid, AutoCreateError> {
-        let (config, image) = (self.config.current(), self.controller.image());
+        let config = self.config.current();
+        let image = self.controller.image();
         // -1 selects the controller's default (KIP-1211).
         let has_own_default = self.config.settings().get("num.partitions").is_some();
         let topic = NewTopic {
@@ -178,7 +179,8 @@ impl AutoCreate {
     /// # Errors
     /// See [`AutoCreateError`].
     pub async fn internal(&self, topic: InternalTopic) -> Result<Uuid, AutoCreateError> {
-        let (config, image) = (self.config.current(), self.controller.image());
+        let config = self.config.current();
+        let image = self.controller.image();
         let created = self.create(&image, new_internal_topic(topic, &config, &image)).await;
         let reason = created.as_ref().err().map(ToString::to_string);
         let mut last_error = self.last_error.lock();
@@ -195,7 +197,8 @@ impl AutoCreate {
 
     /// Creates the schema registry's topic, unless it exists, and waits as [`Self::topic`] does.
     pub async fn schemas(&self) -> Result<Uuid, AutoCreateError> {
-        let (config, image) = (self.config.current(), self.controller.image());
+        let config = self.config.current();
+        let image = self.controller.image();
         let replication_factor =
             auto_replication_factor(&config, &image).max(default_replication_factor(&config, &image));
         let configs = [

@@ -27,9 +27,11 @@ const START_TIMEOUT: Duration = Duration::from_secs(2);
 /// Compares the clocks until the future is dropped.
 pub async fn run(clock: Arc<CheckedClock>, controller: Controller, health: Arc<Health>) {
     let Some(max_skew_ms) = clock.max_skew_ms() else { return };
-    let (node_id, mut backoff) = (controller.status().node_id, ExponentialBackoff::new(FIRST_RETRY, INTERVAL));
+    let node_id = controller.status().node_id;
+    let mut backoff = ExponentialBackoff::new(FIRST_RETRY, INTERVAL);
     loop {
-        let (machine_ms, leader) = (clock.machine_ms(), leadership(&controller));
+        let machine_ms = clock.machine_ms();
+        let leader = leadership(&controller);
         let origin_ms = clock.origin_of(machine_ms);
         let reading = CompareClock::new(node_id, machine_ms, max_skew_ms).with_earliest();
         let call = timeout(CALL_TIMEOUT, controller.submit(reading));

@@ -92,7 +92,8 @@ impl Registration {
         interval: Duration,
         directories: Arc<Directories>,
     ) -> Self {
-        let (epoch, shutting_down) = (Arc::new(AtomicI64::new(-1)), Arc::default());
+        let epoch = Arc::new(AtomicI64::new(-1));
+        let shutting_down = Arc::default();
         Self { controller, applied, command, interval, directories, epoch, shutting_down }
     }
 
@@ -143,7 +144,8 @@ impl Registration {
 /// # Errors
 /// Returns [`RegisterFailure`] if retrying cannot help.
 pub async fn register(registration: &Registration) -> Result<(), RegisterFailure> {
-    let (mut attempts, mut backoff) = (0_u32, BACKOFF);
+    let mut attempts = 0_u32;
+    let mut backoff = BACKOFF;
     let mut command = registration.command.clone();
     let known = registration.controller.image().brokers.get(command.id).map_or(-1, |broker| broker.epoch);
     command.replaces = Some(known);
@@ -166,7 +168,9 @@ pub async fn register(registration: &Registration) -> Result<(), RegisterFailure
             }
         }
     }
-    let (mut images, id, epoch) = (registration.controller.watch(), registration.command.id, registration.epoch());
+    let mut images = registration.controller.watch();
+    let id = registration.command.id;
+    let epoch = registration.epoch();
     let registered = images.wait_for(|image| image.brokers.get(id).is_some_and(|broker| broker.epoch >= epoch)).await;
     registered.map(drop).map_err(|_| RegisterFailure::Stopped(SubmitError::Stopped))
 }
@@ -195,7 +199,8 @@ pub async fn wait_unfenced(registration: &Registration) -> Result<(), RegisterFa
 
 /// Sends heartbeats until cancelled. Fails the node if another process registers with its id.
 pub async fn send_heartbeats(registration: Registration, health: Arc<Health>, cancel: CancellationToken) {
-    let (mut wait, mut backoff) = (registration.interval, BACKOFF);
+    let mut wait = registration.interval;
+    let mut backoff = BACKOFF;
     let mut requested = registration.controller.heartbeats_wanted();
     loop {
         tokio::select! {
@@ -278,7 +283,9 @@ pub async fn report_directories(
         }
         let mut backoff = BACKOFF;
         loop {
-            let (id, epoch, replicas) = (registration.command.id, registration.epoch(), batch.clone());
+            let id = registration.command.id;
+            let epoch = registration.epoch();
+            let replicas = batch.clone();
             let result = tokio::select! {
                 () = cancel.cancelled() => return,
                 result = registration.controller.submit(AssignDirectories { id, epoch, replicas }) => result,
@@ -311,7 +318,8 @@ pub async fn report_losses(
     let mut backoff = BACKOFF;
     for chunk in found.chunks(MAX_REPLICAS_PER_REQUEST) {
         loop {
-            let (id, epoch) = (registration.command.id, registration.epoch());
+            let id = registration.command.id;
+            let epoch = registration.epoch();
             let replicas = chunk.iter().map(|found| found.replica).collect();
             match registration.controller.submit(ReportLosses { id, epoch, replicas }).await {
                 Ok(Ok(())) => break,

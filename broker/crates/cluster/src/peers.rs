@@ -116,7 +116,8 @@ impl TcpPeers {
                 read_timeout: self.config.timeout,
                 max_response_bytes: self.config.max_response_bytes,
             };
-            let (lost, request_timeout) = (self.lost.clone(), self.config.request_timeout);
+            let lost = self.lost.clone();
+            let request_timeout = self.config.request_timeout;
             let mut connection = TcpConnection { client, broker, lost, request_timeout, is_by_address };
             if is_by_address && !connection.is_intended(image.cluster_id.clone()).await? {
                 self.lost.mark_failed(broker);
@@ -136,7 +137,8 @@ impl TcpPeers {
             Err(error) if error.kind() == io::ErrorKind::TimedOut => return Err(PeerError::Timeout),
             opened => opened?,
         };
-        let (started, limit) = (Instant::now(), self.lost.handshake_timeout(broker).max(self.config.timeout));
+        let started = Instant::now();
+        let limit = self.lost.handshake_timeout(broker).max(self.config.timeout);
         let authenticated = timeout(limit, self.dialer.authenticate(stream, endpoint)).await;
         self.lost.record_handshakes(broker, started.elapsed());
         Ok((authenticated.map_err(|_| PeerError::Timeout)??, is_by_address))

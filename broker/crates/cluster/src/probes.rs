@@ -25,9 +25,11 @@ const BACKOFF: Duration = Duration::from_secs(1);
 /// Probes the brokers that have started, or whose connections have failed as `lost` records it, until dropped. `peers`
 /// must record its own failures elsewhere.
 pub async fn run(node_id: i32, controller: Controller, lost: LostBrokers, peers: TcpPeers) {
-    let (mut targets, origin) = (ProbeTargets::default(), Instant::now());
+    let mut targets = ProbeTargets::default();
+    let origin = Instant::now();
     // Clients have only the names of these brokers, so the names are probed again once the addresses have expired.
-    let (mut reached_by_address, addresses) = (BTreeSet::new(), controller.recent_addresses());
+    let mut reached_by_address = BTreeSet::new();
+    let addresses = controller.recent_addresses();
     loop {
         let image = peers.applied.image();
         let others = image.brokers.iter().filter(|broker| broker.id != node_id);

@@ -77,7 +77,8 @@ impl StopTurn {
     }
 
     async fn ask_until_granted(&self, id: i32, epoch: i64) -> Result<(), &'static str> {
-        let (mut backoff, mut logged) = (BACKOFF, None);
+        let mut backoff = BACKOFF;
+        let mut logged = None;
         let signalled = self.origin.elapsed();
         loop {
             self.observe();

@@ -189,7 +189,8 @@ impl Tiering {
     }
 
     async fn supervise(self: Arc<Self>) {
-        let (mut images, mut permits) = (self.applied.watch(), 0);
+        let mut images = self.applied.watch();
+        let mut permits = 0;
         loop {
             let config = self.config.tiering();
             self.store.maintain(&config);
@@ -220,7 +221,8 @@ impl Tiering {
                 tasks.extend(ended.remove_entry(&key));
                 continue;
             }
-            let (leads, stop) = (leader == self.node_id, CancellationToken::new());
+            let leads = leader == self.node_id;
+            let stop = CancellationToken::new();
             let task = Arc::new(ReplicaTask {
                 partition,
                 leader_epoch,
@@ -308,7 +310,8 @@ impl Tiering {
         work: impl FnOnce(&Partition, i64) -> std::result::Result<T, LogError> + Send + 'static,
     ) -> Result<T> {
         let _permit = self.state.disk_work.acquire().await;
-        let (partition, now_ms) = (task.partition.clone(), self.clock.wall_ms());
+        let partition = task.partition.clone();
+        let now_ms = self.clock.wall_ms();
         Ok(self.offload.run(move || work(&partition, now_ms)).await?)
     }
 
@@ -320,7 +323,8 @@ impl Tiering {
         start_offset: i64,
         append: Option<RemoteAppend>,
     ) -> Result<()> {
-        let (topic_id, partition) = (partition.topic_id(), partition.index());
+        let topic_id = partition.topic_id();
+        let partition = partition.index();
         self.controller.submit(ChangeRemoteLog { topic_id, partition, leader_epoch, start_offset, append }).await??;
         self.applied.wait_for(self.controller.image().applied_index).await;
         Ok(())
@@ -339,7 +343,8 @@ impl Tiering {
         let Some(((requested, local_start), remote)) = moved.zip(task.partition.remote()) else { return Ok(()) };
         // If the manifest has no such segment, this node's metadata is behind the leader's.
         let Some(segment) = remote.segment_at(local_start.saturating_sub(1)).await? else { return Ok(()) };
-        let (footer, now) = (remote.open(&segment).await?, self.clock.monotonic());
+        let footer = remote.open(&segment).await?;
+        let now = self.clock.monotonic();
         self.on_disk(task, move |partition, _| {
             partition.restart_after_remote(&requested, segment.end_offset, &footer.state().producer_snapshot, now)
         })

@@ -152,7 +152,8 @@ pub fn listener_overrides(layers: &Layers<'_>, only_cluster_wide: bool) -> Vec<(
         found.entry(name).or_insert((key, Vec::new())).1.insert(0, Layered { name: key.name, value, source });
     }
     let entries = found.into_iter().map(|(name, (key, mut values))| {
-        let (own, value) = (values.len(), values.first().map(|layered| layered.value));
+        let own = values.len();
+        let value = values.first().map(|layered| layered.value);
         values.extend(layers.synonyms(key).into_iter().filter(|layered| is_included(layered.source)));
         (name.to_owned(), described(key, value, values, key.scope == Scope::ReadOnly), own)
     });

@@ -42,7 +42,8 @@ impl LiveConfig {
     #[doc(hidden)]
     pub fn http(&self) -> Option<HttpConfig> {
         let config = self.current();
-        let (network, quorum) = (&config.network, &config.quorum);
+        let network = &config.network;
+        let quorum = &config.quorum;
         let addresses =
             [network.http_listener.clone(), self.schema_registry_listener(), self.sqs().map(|it| it.address)];
         addresses.iter().flatten().next()?;

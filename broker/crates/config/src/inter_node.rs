@@ -132,7 +132,8 @@ impl LiveConfig {
         let is_anonymous_super_user = access.is_some_and(|access| access.super_users.contains(Login::ANONYMOUS));
         let is_open = access.is_none_or(|access| access.open_without_rules);
         for listener in self.internal_listeners() {
-            let (name, authenticates) = (&listener.name, self.requires_authentication(&listener));
+            let name = &listener.name;
+            let authenticates = self.requires_authentication(&listener);
             if !authenticates && !listener.is_loopback() {
                 let risk = "without authentication: restrict it to the nodes, or use mutual TLS or SASL_SSL";
                 warn("listeners", format!("{name} accepts other nodes {risk}"));

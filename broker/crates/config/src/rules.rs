@@ -60,9 +60,12 @@ impl Rules<'_> {
 
     /// Checks that the quorum settings are consistent with this node's roles.
     fn quorum(&mut self) {
-        let (node_id, quorum) = (self.config.identity.node_id, &self.config.quorum);
-        let (key, servers) = ("controller.quorum.voters", "controller.quorum.bootstrap.servers");
-        let (is_voter, count) = (quorum.voters.contains_key(&node_id), quorum.voters.len());
+        let node_id = self.config.identity.node_id;
+        let quorum = &self.config.quorum;
+        let key = "controller.quorum.voters";
+        let servers = "controller.quorum.bootstrap.servers";
+        let is_voter = quorum.voters.contains_key(&node_id);
+        let count = quorum.voters.len();
         if quorum.is_controller {
             self.require(is_voter || count == 0, key, || {
                 format!("must include this node ({node_id}), because process.roles includes controller")
@@ -99,8 +102,10 @@ impl Rules<'_> {
         let quorum = &self.config.quorum;
         let listeners: Vec<_> = self.config.network.listeners.iter().chain(&quorum.listeners).collect();
         let names: BTreeSet<_> = listeners.iter().map(|listener| &listener.name).collect();
-        let (unique, has_client_listener) = (names.len() == listeners.len(), !self.config.network.listeners.is_empty());
-        let (is_broker, is_controller) = (quorum.is_broker, quorum.is_controller);
+        let unique = names.len() == listeners.len();
+        let has_client_listener = !self.config.network.listeners.is_empty();
+        let is_broker = quorum.is_broker;
+        let is_controller = quorum.is_controller;
         let clash = port_clash(&listeners);
         let inter_broker = &self.config.network.inter_broker_listener;
         let has_inter_broker = self.config.network.listeners.iter().any(|listener| listener.name == *inter_broker);
@@ -245,7 +250,8 @@ impl Rules<'_> {
         self.require(factor > 0.0 && factor <= 1.0, "log.cleaner.io.buffer.load.factor", || {
             "must be above 0 and at most 1".to_owned()
         });
-        let (low, high) = ("log.cleaner.min.compaction.lag.ms", "log.cleaner.max.compaction.lag.ms");
+        let low = "log.cleaner.min.compaction.lag.ms";
+        let high = "log.cleaner.max.compaction.lag.ms";
         let ordered = self.number(low).zip(self.number(high)).is_none_or(|(low, high)| low <= high);
         self.require(ordered, high, || format!("must be at least {low}"));
     }

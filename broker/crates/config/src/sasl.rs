@@ -216,7 +216,8 @@ fn load(layers: &Layers<'_>, config: &BrokerConfig, is_check: bool) -> Result<Sa
     let mut sasl = SaslConfig { tokens: token_config(layers)?, ..SaslConfig::default() };
     let mut hashes: Vec<Hash> = config.security.scram().collect();
     for Listener { name, .. } in sasl_listeners(config) {
-        let (is_internal, is_controller) = (is_internal(config, name), config.quorum.listener_names.contains(name));
+        let is_internal = is_internal(config, name);
+        let is_controller = config.quorum.listener_names.contains(name);
         let is_for_clients = !is_controller && (!is_internal || config.network.listeners.len() == 1);
         for mechanism in enabled(layers, name) {
             let entry = Entry::read(layers, name, &mechanism)?;

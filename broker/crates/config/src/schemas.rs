@@ -56,7 +56,8 @@ impl SchemaValidation {
             };
             Some(Rule { checks_payload: level == "payload", strategy })
         };
-        let (key, value) = (rule("key"), rule("value"));
+        let key = rule("key");
+        let value = rule("value");
         key.or(value).map(|_| Self { key, value })
     }
 }

@@ -42,7 +42,8 @@ impl ConfigBuilder<'_> {
     fn key_store(&self) -> Option<KeyStore> {
         let file = self.text("ssl.keystore.location").map(|path| KeyStore::File(PathBuf::from(path)));
         file.or_else(|| {
-            let (key, chain) = (self.text("ssl.keystore.key")?, self.text("ssl.keystore.certificate.chain")?);
+            let key = self.text("ssl.keystore.key")?;
+            let chain = self.text("ssl.keystore.certificate.chain")?;
             Some(KeyStore::Text(Secret(format!("{key}\n{chain}"))))
         })
     }

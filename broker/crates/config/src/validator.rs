@@ -56,7 +56,8 @@ fn check_topic(values: &BTreeMap<String, String>, changed: &[&str]) -> Checked {
         check_value(key, value)?;
     }
     let number = |name: &str| values.get(name).and_then(|value| value.trim().parse::<i64>().ok());
-    let (low, high) = ("min.compaction.lag.ms", "max.compaction.lag.ms");
+    let low = "min.compaction.lag.ms";
+    let high = "max.compaction.lag.ms";
     match (number(low), number(high)) {
         (Some(min), Some(max)) if min > max => {
             reject(format!("conflict topic config setting {low} ({min}) > {high} ({max})"))

@@ -92,7 +92,8 @@ impl GroupCoordinator {
     /// Creates a coordinator with no shards; [`follow`](super::placement::follow) loads them.
     pub fn new(parts: GroupParts) -> Self {
         let rules = Arc::new(rules(&parts.groups, &parts.offsets, parts.streams_session_timeout));
-        let (for_shards, metrics) = (rules.clone(), parts.metrics);
+        let for_shards = rules.clone();
+        let metrics = parts.metrics;
         let runtime = Runtime::new(RuntimeParts {
             name: "group",
             background: parts.background.clone(),
@@ -161,7 +162,8 @@ impl GroupCoordinator {
             let prefix = request.instance.as_ref().unwrap_or(&request.client_id);
             request.new_member = format!("{prefix}-{}", self.new_uuid()).into();
         }
-        let (group, member) = (request.group.clone(), request.member.clone());
+        let group = request.group.clone();
+        let member = request.member.clone();
         match self.call(&group, GroupRequest::Join(request).charged_to(holder)).await {
             Ok(GroupResponse::Join(result)) => result,
             Ok(_) => Err(JoinRefused { error: GroupError::Unexpected, member }),

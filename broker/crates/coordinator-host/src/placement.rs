@@ -199,7 +199,8 @@ impl<C: Coordinator> LeadershipWatcher<C> {
 
     /// Loads and unloads shards to match `image`. Returns false if a partition is not open yet.
     fn reconcile(&mut self, image: &MetadataImage) -> bool {
-        let (runtime, placement) = (self.coordinator.runtime(), self.coordinator.placement());
+        let runtime = self.coordinator.runtime();
+        let placement = self.coordinator.placement();
         let topic = image.topics.by_name(placement.topic.name());
         let id = topic.map(|topic| topic.id);
         if std::mem::replace(&mut self.topic, id) != id {

@@ -261,7 +261,8 @@ impl<M: StateMachine> Shard<M> {
             Phase::Closed => return Err(CallError::NotCoordinator),
             Phase::Active(core) => core,
         };
-        let (log, ended) = (core.log().clone(), core.end_transaction(end, time_ms));
+        let log = core.log().clone();
+        let ended = core.end_transaction(end, time_ms);
         drop(phase);
         if ended == Err(WriteError::NotLeader) {
             self.close();

@@ -113,7 +113,8 @@ impl Mirrors {
         options: &'a Remove,
     ) -> BoxFuture<'a, Result<(Removal, Vec<AccessChange>), MirrorError>> {
         Box::pin(async move {
-            let (mirror, image) = (self.find(&options.name)?, self.applied.image());
+            let mirror = self.find(&options.name)?;
+            let image = self.applied.image();
             let read_only = image.topics.mirrors().read_only_topics_of(mirror.id).map(|topic| topic.name.clone());
             let mut removal = Removal { topics: read_only.collect(), ..Removal::default() };
             let is_reversed = reverse::is_reversed(&mirror);

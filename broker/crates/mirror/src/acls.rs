@@ -108,7 +108,8 @@ pub(crate) struct AclSteps {
 }
 
 fn steps(image: &MetadataImage, mirror_id: Uuid, source: &BTreeSet<Acl>, boundary: &Boundary) -> AclSteps {
-    let (copied, exists) = (copied_acls(image, mirror_id), |acl: &Acl| image.acls.contains(acl));
+    let copied = copied_acls(image, mirror_id);
+    let exists = |acl: &Acl| image.acls.contains(acl);
     let plan = boundary.plan(source, &copied, exists);
     let can_claim = image.features.allows(Gate::Annotations);
     let is_unclaimed = |acl: &Acl| can_claim && image.topics.mirrors().owner_of(acl).is_some() && !copied.contains(acl);
@@ -156,7 +157,8 @@ impl Mirrors {
         source: &SourceMetadata,
     ) -> Result<(SourceAcls, AclSteps), MirrorError> {
         // Taken first, so that an ACL which another broker copies meanwhile does not count as deleted.
-        let (image, id) = (self.applied.image(), link.mirror.id);
+        let image = self.applied.image();
+        let id = link.mirror.id;
         let Some(found) = read(link, source).await? else {
             let left = copied_acls(&image, id).len();
             let note = (left > 0).then(|| format!("{left} ACL(s) were copied earlier and no longer follow the source"));

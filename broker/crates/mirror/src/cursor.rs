@@ -206,7 +206,8 @@ impl Cursor {
 
     /// Returns the whole batches of a response that end after the fetch offset.
     fn parse(&self, records: &Bytes) -> Result<Vec<Batch>, Fault> {
-        let (requested, mut batches) = (self.fetch_offset(), Vec::new());
+        let requested = self.fetch_offset();
+        let mut batches = Vec::new();
         for batch in split(records) {
             match batch {
                 // Kafka cuts a response at the size limit.

@@ -170,7 +170,9 @@ impl Fetcher {
         backoff: &mut ExponentialBackoff,
     ) -> Result<(), MirrorError> {
         let mut connection = self.link.source.connect(&self.address).await?;
-        let (mut partitions, mut round, mut aside) = (Partitions::new(), 0, self.aside.subscribe());
+        let mut partitions = Partitions::new();
+        let mut round = 0;
+        let mut aside = self.aside.subscribe();
         assignments.mark_changed();
         while let Ok(changed) = assignments.has_changed() {
             if changed || aside.has_changed().unwrap_or(false) {
@@ -237,7 +239,8 @@ impl Fetcher {
             Err(error) => return self.retry(followed, MirrorState::Retrying, error.to_string()),
         };
         let open = partition.log().open_transactions().into_iter().map(|producer| {
-            let (producer_epoch, first_offset) = (producer.producer_epoch, producer.current_txn_start_offset);
+            let producer_epoch = producer.producer_epoch;
+            let first_offset = producer.current_txn_start_offset;
             (producer.producer_id, OpenTxn { producer_epoch, first_offset })
         });
         followed.last_timestamp = last_batch.map(|last| last.max_timestamp);
@@ -267,7 +270,8 @@ impl Fetcher {
                 partition_max_bytes: share.max(config.replication.fetch_partition_bytes),
                 ..FetchPartition::default()
             };
-            let (topic_id, topic) = (assigned.topic.source_topic_id, assigned.topic.name.clone());
+            let topic_id = assigned.topic.source_topic_id;
+            let topic = assigned.topic.name.clone();
             match topics.last_mut().filter(|last| last.topic == topic) {
                 Some(last) => last.partitions.push(partition),
                 None => topics.push(FetchTopic { topic_id, topic, partitions: vec![partition] }),
@@ -332,7 +336,8 @@ impl Fetcher {
 
     fn append(&self, followed: &mut Followed, data: PartitionData, sent: SentFetch) -> Result<(), MirrorError> {
         check(data.error_code, "a fetch")?;
-        let (image, topic) = (self.mirrors.applied.image(), &followed.assigned.topic.name);
+        let image = self.mirrors.applied.image();
+        let topic = &followed.assigned.topic.name;
         self.mirrors.owners.check_mirror(&image, &self.link.mirror, topic).map_err(MirrorError::unavailable)?;
         let Assigned { partition, leader_epoch, source_epoch, .. } = followed.assigned.clone();
         let Some(cursor) = &mut followed.cursor else { return Ok(()) };
@@ -360,7 +365,8 @@ impl Fetcher {
         }
         let bytes = batches.iter().map(|batch| batch.size() as u64).sum();
         // The log start offset moves even if the disk is full, because that is what frees space.
-        let (id, new_end) = ((partition.topic_id(), partition.index()), cursor.end());
+        let id = (partition.topic_id(), partition.index());
+        let new_end = cursor.end();
         self.follow_log_start(&permit, &followed.assigned, fetched.log_start)?;
         self.note_beginning(&followed.assigned, end..new_end, fetched.log_start);
         self.note_compaction(followed, &batches, end, fetched.log_start);
@@ -378,7 +384,9 @@ impl Fetcher {
         if bytes > 0 || new_end >= fetched.high_watermark {
             self.on_served(followed);
         }
-        let (state, source_end, seen_at) = (MirrorState::Mirroring, Some(fetched.high_watermark), Some(Instant::now()));
+        let state = MirrorState::Mirroring;
+        let source_end = Some(fetched.high_watermark);
+        let seen_at = Some(Instant::now());
         let mut all = self.link.progress.lock();
         let progress = all.entry(id).or_default();
         let caught_up_ms = if new_end >= fetched.high_watermark { Some(sent.wall_ms) } else { progress.caught_up_ms };

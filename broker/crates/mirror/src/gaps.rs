@@ -42,7 +42,8 @@ pub(crate) fn problem(mirror: &str, report: &PartitionReport) -> String {
 
 /// Returns the first and last offsets from `from` on at which compaction has removed records, as one range.
 pub(crate) fn compacted(batches: &[Batch], from: i64) -> Option<Range<i64>> {
-    let (mut next, mut found) = (from, None::<Range<i64>>);
+    let mut next = from;
+    let mut found = None::<Range<i64>>;
     for header in batches.iter().map(Batch::header).filter(|header| header.next_offset() > from) {
         let end =
             if header.record_count <= header.last_offset_delta { header.next_offset() } else { header.base_offset };
@@ -169,7 +170,8 @@ impl Mirrors {
                     "Accepting gaps needs format level 3. Run `goatq cluster upgrade`, or promote with --accept-gaps.",
                 ));
             }
-            let (link, only) = (self.link(self.find(name)?.id)?, topics.map(pattern).transpose()?);
+            let link = self.link(self.find(name)?.id)?;
+            let only = topics.map(pattern).transpose()?;
             let reports = self.gather(link.mirror.id).await.partitions;
             let accepted = reports.iter().filter(|report| {
                 !report.status.gaps.is_empty() && only.as_ref().is_none_or(|only| only.matches(&report.status.topic))

@@ -172,7 +172,8 @@ impl Mirrors {
         let before = std::mem::take(settled);
         let mut complete = true;
         for partition in self.partitions.all() {
-            let (id, epoch) = ((partition.topic_id(), partition.index()), partition.leader_epoch());
+            let id = (partition.topic_id(), partition.index());
+            let epoch = partition.leader_epoch();
             if partition.check_leader(epoch).is_err() || partition.is_mirrored() {
                 continue;
             }

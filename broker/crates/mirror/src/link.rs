@@ -210,7 +210,8 @@ async fn copy_topics_and_acls(mirrors: &Mirrors, link: &Link) {
     // Kept while the source is unreachable, for a forced promotion.
     let mut risks = Vec::new();
     while let Some(metadata) = link.latest_metadata().await {
-        let (mut topics, mut access) = (Ok(Vec::new()), Copied::default());
+        let mut topics = Ok(Vec::new());
+        let mut access = Copied::default();
         if mirrors.applied.image().brokers.unfenced().map(|broker| broker.id).min() == Some(mirrors.node_id) {
             access = mirrors.copy_access(link, &metadata).await;
             topics = mirrors.copy_topics(link, &metadata, None).await.map(|copied| {
@@ -239,7 +240,8 @@ type RunningFetcher = (watch::Sender<Assignment>, AbortOnDropHandle<()>);
 
 /// Keeps fetchers running for each source broker that leads a partition which this broker leads here.
 async fn run_fetchers(mirrors: &Arc<Mirrors>, link: &Arc<Link>) {
-    let (mut images, mut sources) = (mirrors.applied.watch(), link.metadata.subscribe());
+    let mut images = mirrors.applied.watch();
+    let mut sources = link.metadata.subscribe();
     let mut fetchers: BTreeMap<(Address, u8), RunningFetcher> = BTreeMap::new();
     loop {
         let (image, source) = (images.borrow_and_update().clone(), sources.borrow_and_update().clone());

@@ -69,7 +69,8 @@ pub(crate) fn offset_to_commit(
         _ => local.offset >= offset,
     });
     // The source's leader epochs mean nothing in this log.
-    let (partition, leader_epoch) = (source.partition_index, NO_LEADER_EPOCH);
+    let partition = source.partition_index;
+    let leader_epoch = NO_LEADER_EPOCH;
     (offset >= 0 && !is_kept).then_some(OffsetToCommit { partition, offset, leader_epoch, metadata: Some(metadata) })
 }
 

@@ -338,8 +338,11 @@ impl Attempt<'_> {
 
     /// Has every broker copy the offsets of its groups.
     async fn copy_offsets(&self) -> Result<CopiedOffsets, Blockers> {
-        let (mirrors, mirror_id, image) = (self.mirrors, self.link.mirror.id, self.mirrors.applied.image());
-        let (applied_index, ends) = (image.applied_index, &end_offsets(&self.partitions));
+        let mirrors = self.mirrors;
+        let mirror_id = self.link.mirror.id;
+        let image = self.mirrors.applied.image();
+        let applied_index = image.applied_index;
+        let ends = &end_offsets(&self.partitions);
         let brokers: Vec<_> = image.brokers.unfenced().map(|broker| broker.id).collect();
         let results = join_all(brokers.into_iter().map(|broker| async move {
             match broker == mirrors.node_id {

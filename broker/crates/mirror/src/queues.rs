@@ -68,7 +68,8 @@ pub(crate) fn stranded(image: &MetadataImage, mirror_id: Uuid, promoted: &BTreeS
 }
 
 async fn read_group(link: &Link, coordinator: &Address, name: &ByteString) -> Result<SourceGroup, MirrorError> {
-    let (resource_type, resource_name) = (ConfigKind::Group.id(), name.clone());
+    let resource_type = ConfigKind::Group.id();
+    let resource_name = name.clone();
     let resources = vec![DescribeConfigsResource { resource_type, resource_name, configuration_keys: None }];
     let described =
         link.source.send(coordinator, &DescribeConfigsRequest { resources, ..Default::default() }, 4).await?;
@@ -127,7 +128,9 @@ impl SourceGroup {
 
 impl Mirrors {
     pub(crate) async fn survey_queues(&self, link: &Link, source: &SourceMetadata) -> SourceQueues {
-        let (image, mut found, mut problems) = (self.applied.image(), SourceQueues::default(), Vec::new());
+        let image = self.applied.image();
+        let mut found = SourceQueues::default();
+        let mut problems = Vec::new();
         if !image.features.allows(Gate::KeptJobs) {
             return found;
         }
@@ -183,7 +186,8 @@ impl Mirrors {
         (coordinator, group): (&Address, &ByteString),
         ends: &EndOffsets,
     ) -> Result<bool, MirrorError> {
-        let (image, mut changed) = (self.applied.image(), false);
+        let image = self.applied.image();
+        let mut changed = false;
         let source = read_group(link, coordinator, group).await?;
         let follows = |id| self.applied.image().topics.mirrors().is_read_only(id);
         for name in GroupQueue::of(&image, group).topics {
@@ -194,7 +198,8 @@ impl Mirrors {
                 return Err(MirrorError::unavailable("it has workers in this cluster; stop them until the promotion"));
             }
             for (&partition, &end) in ends {
-                let (group, name) = (group.clone(), topic.name.clone());
+                let group = group.clone();
+                let name = topic.name.clone();
                 let key = ShareKey { group: group.clone(), topic: topic.id, partition };
                 let request =
                     QueueBacklogRequest { operation: EXPORT, group, topic: name, partition, ..Default::default() };

@@ -222,7 +222,8 @@ impl Mirrors {
 
     /// Applies the limits of a later run to the topics that an earlier one created. Their records have aged since.
     async fn update_retention(&self, mirror_id: Uuid, topics: &[TopicDescription]) -> Result<(), MirrorError> {
-        let (image, mut resources) = (self.applied.image(), Vec::new());
+        let image = self.applied.image();
+        let mut resources = Vec::new();
         for topic in topics {
             let resource = ConfigResource::topic(topic.name.as_str());
             let is_set = |key: &str, value| image.config(&resource).and_then(|set| set.get(key)) == Some(value);
@@ -246,10 +247,12 @@ impl Mirrors {
 
     #[expect(clippy::type_complexity, reason = "the topics to create, and warnings")]
     fn plan_restore(&self, restore: &BeginRestore) -> Result<(Vec<(NewTopic, Uuid)>, Vec<String>), MirrorError> {
-        let (image, own_defaults) = (self.applied.image(), self.topic_defaults());
+        let image = self.applied.image();
+        let own_defaults = self.topic_defaults();
         let mut inherited = restore.topic_defaults.clone();
         inherited.retain(|key, value| own_defaults.get(key) != Some(value));
-        let (mut missing, mut warnings) = (Vec::new(), Vec::new());
+        let mut missing = Vec::new();
+        let mut warnings = Vec::new();
         for topic in &restore.topics {
             let name = topic.name.as_str();
             if InternalTopic::from_name(name).is_some() {
@@ -264,7 +267,8 @@ impl Mirrors {
                 return Err(MirrorError::new(ErrorCode::DuplicateResource, format!("topic {name} exists: {reason}")));
             }
             let replication_factor = restore.replication_factor.unwrap_or_else(|| {
-                let (wanted, brokers) = (topic.replication_factor, image.brokers.len());
+                let wanted = topic.replication_factor;
+                let brokers = image.brokers.len();
                 if brokers < wanted {
                     warnings.push(format!("topics with replication factor {wanted} get {brokers}, one per broker"));
                 }
@@ -334,7 +338,8 @@ impl Mirrors {
         let start_offset = append.log_start.min(partition.high_watermark());
         if partition.is_tiered() && start_offset > old_start {
             // The tiering task would move the start too, but only if it ran before the restore ends.
-            let (topic_id, partition) = (topic.id, append.partition);
+            let topic_id = topic.id;
+            let partition = append.partition;
             let change = ChangeRemoteLog { topic_id, partition, leader_epoch, start_offset, append: None };
             self.controller.submit(change).await?.map_err(MirrorError::unavailable)?;
             self.wait_applied(self.controller.image().applied_index).await?;
@@ -359,7 +364,8 @@ impl Mirrors {
     /// Waits until the live replicas have the log start offset, so that none revives deleted records when it leads.
     /// Returns `None` if this broker no longer leads.
     async fn spread_log_start(&self, partition: &Partition) -> Option<()> {
-        let (start, mut pause) = (partition.log_start_offset(), Duration::from_millis(5));
+        let start = partition.log_start_offset();
+        let mut pause = Duration::from_millis(5);
         while low_watermark(&self.applied.image(), partition)? < start {
             partition.nudge_readers();
             tokio::time::sleep(pause).await;

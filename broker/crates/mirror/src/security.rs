@@ -44,7 +44,8 @@ pub(crate) fn check_references(mirror: &MirrorRecord, config: &LiveConfig) -> Re
     let own = mirror.properties.iter().find(|entry| entry.key == PROVIDERS_KEY).map_or("", |entry| &entry.value);
     for entry in &mirror.properties {
         for (_, provider) in pieces(&entry.value).filter_map(|(_, reference)| reference) {
-            let (key, is_declared) = (&entry.key, config.settings().references.declares(provider));
+            let key = &entry.key;
+            let is_declared = config.settings().references.declares(provider);
             if is_declared && !is_secret(key) {
                 return Err(invalid(format!("{key:.100}: the brokers resolve references only in passwords and keys")));
             } else if !is_declared && own.split(',').any(|name| name.trim() == provider) {
@@ -136,7 +137,8 @@ fn resolve(mirror: &MirrorRecord, config: &LiveConfig, host: &str) -> Result<Pro
     let unlisted = |what: &str| invalid(format!("{what} must be listed in {ALLOWED} on every broker, for {host}"));
     let mut properties = Properties::new();
     for entry in &mirror.properties {
-        let (key, mut value) = (&*entry.key, String::new());
+        let key = &*entry.key;
+        let mut value = String::new();
         let revealed = config.keyring().reveal(&context(&mirror.source, key), &entry.value).map_err(invalid)?;
         for (piece, reference) in pieces(&revealed) {
             let references = &config.settings().references;

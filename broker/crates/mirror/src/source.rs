@@ -299,7 +299,8 @@ impl Source {
         let request = MetadataRequest { topics: None, allow_auto_topic_creation: false, ..Default::default() };
         let response = self.send(&address, &request, 12).await?;
         let metadata = SourceMetadata::new(address, response);
-        let (found, expected) = (&metadata.cluster_id, &self.mirror.source_cluster_id);
+        let found = &metadata.cluster_id;
+        let expected = &self.mirror.source_cluster_id;
         if !expected.is_empty() && found != expected {
             return Err(metadata
                 .origin

@@ -147,7 +147,8 @@ pub(crate) fn kept(image: &MetadataImage, mirror_id: Uuid, changes: &[SettingCha
 
 /// Reads the source's settings, or confirms that the last ones are current.
 pub(crate) async fn read(link: &Link, source: &SourceMetadata) -> Result<Wanted, MirrorError> {
-    let (kinds, last) = (kinds(&link.mirror), link.exported.lock().clone());
+    let kinds = kinds(&link.mirror);
+    let last = link.exported.lock().clone();
     if kinds.is_empty() {
         return Ok(Wanted::default());
     }
@@ -204,7 +205,8 @@ impl Mirrors {
         boundary: &Boundary,
         wanted: &Wanted,
     ) -> SettingsPlan {
-        let (marks, mut plan) = (copied_settings(image, mirror_id), SettingsPlan::default());
+        let marks = copied_settings(image, mirror_id);
+        let mut plan = SettingsPlan::default();
         let copied = marks.keys().filter(|it| wanted.covers(it) && !wanted.values.contains_key(*it));
         for resource in wanted.values.keys().chain(copied) {
             let local = image.config(resource).cloned().unwrap_or_default();
@@ -250,9 +252,12 @@ impl Mirrors {
         link: &Link,
         source: &SourceMetadata,
     ) -> Result<SettingsPlan, MirrorError> {
-        let (image, id, kinds) = (self.applied.image(), link.mirror.id, kinds(&link.mirror));
+        let image = self.applied.image();
+        let id = link.mirror.id;
+        let kinds = kinds(&link.mirror);
         let mut wanted = read(link, source).await?;
-        let (found, copied) = (Box::pin(self.survey_queues(link, source)).await, queues::copied(&image, id));
+        let found = Box::pin(self.survey_queues(link, source)).await;
+        let copied = queues::copied(&image, id);
         let is_queue = |it: &ConfigResource| it.kind == ConfigKind::Group && copied.contains(&it.name);
         wanted.set_queues(&found, &copied);
         let mut plan = self.plan_settings(&image, id, &Boundary::default(), &wanted);
@@ -287,7 +292,8 @@ impl Mirrors {
         let mut problems = Vec::new();
         for changes in changes.chunks(RESOURCES_PER_REQUEST) {
             problems.extend(self.change(link.mirror.id, MirrorChange::Settings(changes.to_vec())).await?);
-            let (image, none) = (self.applied.image(), Values::new());
+            let image = self.applied.image();
+            let none = Values::new();
             let applied = changes.iter().filter(|it| *image.config(&it.resource).unwrap_or(&none) == it.after);
             applied.filter_map(describe).for_each(|change| self.audit(link, &change));
         }

@@ -72,7 +72,8 @@ fn describe(
     let mut report = unreported(topic, partition.index());
     report.leader_epoch = partition.leader_epoch();
     (report.log_start, report.log_end) = (partition.log_start_offset(), partition.log_end_offset());
-    let (status, end) = (&mut report.status, partition.high_watermark());
+    let status = &mut report.status;
+    let end = partition.high_watermark();
     status.end_offset = end;
     let gaps = link.filter(|_| !topic.promoted).and_then(|link| link.gaps(image, (topic.topic_id, partition.index())));
     status.gaps = gaps.unwrap_or_default();
@@ -151,7 +152,8 @@ impl Mirrors {
 
     /// Describes the partitions that this broker leads.
     pub fn report(&self, mirror_id: Uuid) -> BrokerReport {
-        let (image, link) = (self.applied.image(), self.link(mirror_id).ok());
+        let image = self.applied.image();
+        let link = self.link(mirror_id).ok();
         let mut report = BrokerReport::default();
         for topic in image.topics.mirrors().topics_of(mirror_id) {
             let count = image.topics.by_id(&topic.topic_id).map_or(0, |topic| topic.partition_count());
@@ -190,7 +192,9 @@ impl Mirrors {
             report.unwrap_or_else(|error| BrokerReport { problems: vec![error.message], ..BrokerReport::default() })
         }))
         .await;
-        let (mut reported, mut problems, mut notes) = (BTreeMap::new(), BTreeSet::new(), Vec::new());
+        let mut reported = BTreeMap::new();
+        let mut problems = BTreeSet::new();
+        let mut notes = Vec::new();
         for report in reports.into_iter().chain([self.report(mirror_id)]) {
             problems.extend(report.problems);
             notes.extend(report.notes);

@@ -139,7 +139,8 @@ impl Mirrors {
         let image = self.applied.image();
         let known: BTreeMap<_, _> =
             image.topics.mirrors().topics_of(link.mirror.id).map(|topic| (&topic.name, topic)).collect();
-        let (mut plan, mut resources) = (TopicPlan::default(), Vec::new());
+        let mut plan = TopicPlan::default();
+        let mut resources = Vec::new();
         for (name, topic) in source.topics.iter().filter(|(name, _)| only.is_none_or(|only| only.matches(name))) {
             let is_own_registry = name == SCHEMAS && !known.contains_key(name) && link.selects(name);
             if let Some(local) = image.topics.by_name(name).filter(|_| is_own_registry) {

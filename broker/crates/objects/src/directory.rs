@@ -48,10 +48,12 @@ pub(super) fn list(root: Arc<Path>, prefix: Key) -> BoxStream<'static, object_st
 
 /// Returns the objects and the folders in one folder.
 fn read_folder(path: &Path, folder: &Key) -> io::Result<(Vec<ObjectMeta>, Vec<Key>)> {
-    let (mut objects, mut folders) = (Vec::new(), Vec::new());
+    let mut objects = Vec::new();
+    let mut folders = Vec::new();
     for entry in if_present(path, std::fs::read_dir(path))?.into_iter().flatten() {
         let entry = entry?;
-        let (name, path) = (entry.file_name(), entry.path());
+        let name = entry.file_name();
+        let path = entry.path();
         // No object has such a name.
         let Some(part) = name.to_str().and_then(|name| PathPart::parse(name).ok()) else { continue };
         // The client writes an upload to NAME#NUMBER first.

@@ -67,7 +67,8 @@ impl Layout {
     pub fn parse(&self, key: &Key) -> Option<SegmentName> {
         let mut parts = key.as_ref().rsplit('/');
         let (base_offset, id) = parts.next()?.strip_suffix(".segment")?.split_once('-')?;
-        let (partition, topic_id) = (parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
+        let partition = parts.next()?.parse().ok()?;
+        let topic_id = parts.next()?.parse().ok()?;
         let name = SegmentName { topic_id, partition, base_offset: base_offset.parse().ok()?, id: id.parse().ok()? };
         (self.segment(&name) == *key).then_some(name)
     }

@@ -85,7 +85,8 @@ impl SegmentReader {
 
     /// Like [`Self::verify`], with up to `depth` reads in flight.
     pub async fn verify_with_depth(&self, depth: usize) -> Result<()> {
-        let (mut next, mut reads) = (0, FuturesUnordered::new());
+        let mut next = 0;
+        let mut reads = FuturesUnordered::new();
         while next < self.blocks().len() {
             let span = self.span(next, PART_BYTES as u64);
             next = span.end;

@@ -138,7 +138,9 @@ impl SegmentWriter {
 
     /// Starts to send the current part, and waits until at most `in_flight` parts are unfinished.
     async fn send_part(&mut self, in_flight: usize) -> Result<()> {
-        let (part, bucket, key) = (self.take_part(), self.bucket.clone(), self.key.clone());
+        let part = self.take_part();
+        let bucket = self.bucket.clone();
+        let key = self.key.clone();
         let upload = match &mut self.upload {
             Some(upload) => upload,
             none => none.insert(bucket.start_upload(&key).await?),
@@ -166,7 +168,8 @@ impl SegmentWriter {
             self.send_part(0).await?;
         }
         let part = self.take_part();
-        let (bucket, key) = (&self.bucket, &self.key);
+        let bucket = &self.bucket;
+        let key = &self.key;
         if let Some(upload) = &mut self.upload {
             // A directory syncs the whole file now.
             match bucket.transfer(key, PART_BYTES, upload.complete()).await {

@@ -241,7 +241,8 @@ impl LoadedSharePartition {
             state.machine.next_save()
         };
         let Some(mut next) = next else { return };
-        let (loaded, shares) = (self.clone(), node.clone());
+        let loaded = self.clone();
+        let shares = node.clone();
         let saving = async move {
             loop {
                 let (save, change) = next;

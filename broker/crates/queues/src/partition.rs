@@ -233,7 +233,8 @@ impl SharePartition {
         // Frequently redelivered records may be poison messages. Deliver them in ever smaller groups, and individually
         // on the last attempt.
         let suspect_threshold = i16::midpoint(rules.max_deliveries, 1).max(2);
-        let (mut acquired, mut remaining) = (Vec::new(), request.records);
+        let mut acquired = Vec::new();
+        let mut remaining = request.records;
         for run in free {
             let is_suspect = run.value >= suspect_threshold;
             if remaining <= 0 || (is_suspect && !acquired.is_empty()) {
@@ -268,7 +269,8 @@ impl SharePartition {
 
     /// Takes note of what is in the log, as far as the request needs it and the in-flight limit allows.
     fn track_batches(&mut self, request: &AcquireRequest<'_>, rules: &ShareRules) {
-        let (mut next, mut available) = (request.from, 0);
+        let mut next = request.from;
+        let mut available = 0;
         for batch in request.found {
             self.archive(next, batch.first - 1);
             next = batch.last.saturating_add(1);
@@ -332,7 +334,9 @@ impl SharePartition {
         }
         let mut waits = false;
         for run in acks {
-            let (first, save, renewed) = (run.first.max(self.start), self.next_save_id, now.saturating_add(rules.lock));
+            let first = run.first.max(self.start);
+            let save = self.next_save_id;
+            let renewed = now.saturating_add(rules.lock);
             let apply_ack = |record: &Record| {
                 let RecordState::Acquired { member, until } = record.state.clone() else { return None };
                 let state = match run.value {

@@ -127,7 +127,8 @@ impl Shares {
         if is_in_grace(image, partition.topic_id(), now_ms) || partition.defers_compaction(self.clock.monotonic()) {
             return;
         }
-        let (replica, cancel) = (partition.clone(), self.cancel.clone());
+        let replica = partition.clone();
+        let cancel = self.cancel.clone();
         match self.offload.run(move || replica.reclaim(&ledgers, now_ms, &|| cancel.is_cancelled())).await {
             Ok(0) => {}
             Ok(bytes) => tracing::info!(?partition, bytes, "retention removed finished records behind a waiting job"),

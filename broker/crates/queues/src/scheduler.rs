@@ -299,7 +299,8 @@ impl Scheduler {
     /// Drops the records below the log start offset. No scan or block may be in flight.
     pub(crate) fn on_log_start(&mut self, log_start: i64, now: Now) {
         let unscanned = u64::try_from(log_start - self.ledger.end()).unwrap_or(0);
-        let (before, in_memory) = (self.ledger.unfinished(), self.in_memory());
+        let before = self.ledger.unfinished();
+        let in_memory = self.in_memory();
         let is_scanned = self.cursor >= log_start.min(self.ledger.end());
         self.finish_range(0..log_start, now);
         self.ledger.skip_to(log_start);

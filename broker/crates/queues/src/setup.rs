@@ -36,7 +36,8 @@ pub struct QueueSetup {
 impl Shares {
     /// Starts what is missing of the queues that this broker coordinates. Returns what an operator has to mend.
     pub(crate) async fn set_up_queues(&self, image: &MetadataImage) -> Vec<String> {
-        let (setup, mut problems) = (&self.setup, Vec::new());
+        let setup = &self.setup;
+        let mut problems = Vec::new();
         if registry::all(image).next().is_some() {
             for topic in [InternalTopic::ConsumerOffsets, InternalTopic::ShareGroupState] {
                 // The next round tries again, and `auto_create` logs the failure.
@@ -47,7 +48,8 @@ impl Shares {
         }
         let is_local = |group: &str| setup.groups.placement().is_local(setup.groups.partition_of(group));
         let local: Vec<_> = registry::all(image).filter(|(group, _)| is_local(group)).collect();
-        let (now, missed_before) = (self.clock.monotonic(), std::mem::take(&mut *self.missing_topics.lock()));
+        let now = self.clock.monotonic();
+        let missed_before = std::mem::take(&mut *self.missing_topics.lock());
         let mut missing = BTreeMap::new();
         for (group, name) in local {
             let Some(topic) = image.topics.by_name(name) else {

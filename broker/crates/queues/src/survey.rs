@@ -35,7 +35,8 @@ impl Shares {
     /// Keeps this node's queues started and loaded, so that they expire records, write dead letters and have metrics.
     pub async fn keep_queues_loaded(self: Arc<Self>, partitions: Arc<PartitionRegistry>, health: Arc<Health>) {
         let rounds = async {
-            let (mut images, mut seen) = (self.images.clone(), Layout::new());
+            let mut images = self.images.clone();
+            let mut seen = Layout::new();
             let mut backoff = ExponentialBackoff::new(FIRST_INTERVAL, LOAD_INTERVAL);
             loop {
                 let changed = images.wait_for(|image| layout(image) != seen);

@@ -71,7 +71,8 @@ pub(crate) struct Content {
 
 impl Content {
     pub(crate) fn new(definition: Definition) -> Self {
-        let (mut md5, mut bytes) = (Md5::new(), 0);
+        let mut md5 = Md5::new();
+        let mut bytes = 0;
         let mut memory = size_of::<Definition>();
         let mut add = |part: &[u8]| {
             md5.update(part);

@@ -100,7 +100,8 @@ impl RuleSet {
     /// Passes the parts that the GUID covers.
     pub(crate) fn digest(&self, add: &mut dyn FnMut(&[u8])) {
         for rule in self.rules() {
-            let (kind, mode) = (json::name_of(&rule.kind), json::name_of(&rule.mode));
+            let kind = json::name_of(&rule.kind);
+            let mode = json::name_of(&rule.mode);
             let head = [Some(&rule.name), rule.doc.as_ref(), Some(&kind), Some(&mode), rule.rule_type.as_ref()];
             let params = rule.params.iter().flat_map(|(key, value)| [key, value]);
             let tail = [&rule.expr, &rule.on_success, &rule.on_failure].into_iter().flatten();

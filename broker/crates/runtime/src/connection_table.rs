@@ -122,7 +122,8 @@ impl ConnectionTable {
         let victim = if count >= self.limit || lacks_memory { state.evict() } else { None };
         let is_charged = victim.as_ref().map_or(count >= RESERVED_CONNECTIONS, |victim| victim.lease.is_some());
         let lease = is_charged.then(|| self.pool.force(&holder, self.connection_bytes));
-        let (id, evicted) = (state.sequence, CancellationToken::new());
+        let id = state.sequence;
+        let evicted = CancellationToken::new();
         state.insert(id, Connection { address, is_busy: false, since: 0, evicted: evicted.clone(), lease });
         let closed = state.evictions;
         drop(state);

@@ -58,7 +58,8 @@ pub(crate) fn no_policies(name: &str) -> Error {
 /// Returns the attributes that follow from the metadata.
 pub(crate) fn describe(call: &Call, queue: &Queue) -> BTreeMap<&'static str, String> {
     let seconds = |ms: i64| (ms / 1_000).to_string();
-    let (settings, node) = (&queue.sqs, &call.sqs.node);
+    let settings = &queue.sqs;
+    let node = &call.sqs.node;
     let topic = node.config.topic(node.image().config(&ConfigResource::topic(&*queue.topic)));
     let mut all = BTreeMap::from([
         ("CreatedTimestamp", seconds(settings.created_ms.unwrap_or(0))),

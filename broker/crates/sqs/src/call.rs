@@ -54,7 +54,8 @@ pub(crate) fn name_in_arn(arn: &str) -> Option<&str> {
 
 /// Repeats an attempt while the cluster is unavailable, for a limited time.
 pub(crate) async fn retrying<T, F: Future<Output = Result<T>>>(attempt: impl Fn() -> F) -> Result<T> {
-    let (deadline, mut backoff) = (Instant::now() + RETRY_TIME, ExponentialBackoff::CLIENT_REQUEST);
+    let deadline = Instant::now() + RETRY_TIME;
+    let mut backoff = ExponentialBackoff::CLIENT_REQUEST;
     loop {
         match timeout_at(deadline, attempt()).await {
             Ok(Err(error)) if error.kind == UNAVAILABLE && Instant::now() + backoff.max < deadline => {}
@@ -190,7 +191,8 @@ impl Call {
     ) -> Result<()> {
         let kind = if resource.kind == ConfigKind::Group { ResourceType::Group } else { ResourceType::Topic };
         self.require(AclOperation::AlterConfigs, kind, &resource.name)?;
-        let (resource_type, resource_name) = (resource.kind.id(), resource.name.into());
+        let resource_type = resource.kind.id();
+        let resource_name = resource.name.into();
         let resources = vec![AlterConfigsResource { resource_type, resource_name, configs }];
         let request = IncrementalAlterConfigsRequest { resources, validate_only };
         retrying(|| async {

@@ -168,7 +168,8 @@ async fn admit(client: &Client, protocol: Protocol, request: Request<Incoming>) 
     };
     let (action, input) = to_input(protocol, &request, body)?;
     client.slot.set_busy(true);
-    let (sqs, channel) = (client.sqs.clone(), Channel { principal, kind: action.quota_channel() });
+    let sqs = client.sqs.clone();
+    let channel = Channel { principal, kind: action.quota_channel() };
     if !sqs.node.image().features.allows(Gate::KeptJobs) {
         let remedy = "raise it with `goatq cluster upgrade`";
         return Err(UNSUPPORTED
@@ -184,7 +185,8 @@ async fn admit(client: &Client, protocol: Protocol, request: Request<Incoming>) 
         }
     }
     let region = signature.map(|signature| signature.region).filter(|region| is_name(region));
-    let (origin, region) = (origin(client, &request), region.unwrap_or(DEFAULT_REGION).to_owned());
+    let origin = origin(client, &request);
+    let region = region.unwrap_or(DEFAULT_REGION).to_owned();
     let trace = header(&request, "x-amzn-trace-id").filter(|_| action.is_send()).map(str::to_owned);
     let call = Call { sqs, user, key_id, origin, region, trace, waits: client.waits.clone() };
     *client.holder.lock() = call.holder();

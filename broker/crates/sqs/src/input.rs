@@ -47,7 +47,9 @@ fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T> {
 
 /// Counts the commas outside strings.
 fn commas(json: &[u8]) -> usize {
-    let (mut count, mut is_in_string, mut bytes) = (0, false, json.iter());
+    let mut count = 0;
+    let mut is_in_string = false;
+    let mut bytes = json.iter();
     while let Some(byte) = bytes.next() {
         match byte {
             b'\\' => _ = bytes.next(),
@@ -141,7 +143,8 @@ struct Failure<'a> {
 
 impl<'a, T> BatchResults<'a, T> {
     pub(crate) fn new(ids: impl Iterator<Item = &'a str>, results: Vec<Result<T>>) -> Self {
-        let (mut successful, mut failed) = (Vec::new(), Vec::new());
+        let mut successful = Vec::new();
+        let mut failed = Vec::new();
         for (id, result) in ids.zip(results) {
             match result {
                 Ok(result) => successful.push(Success { id, result }),

@@ -48,7 +48,8 @@ fn led(topic: &TopicImage, turn: u32) -> impl Iterator<Item = (i32, i32)> {
 }
 
 pub(crate) fn request(operation: i8, queue: &Queue, partitions: Vec<i32>) -> QueueMessagesRequest {
-    let (group, topic_id) = (queue.name.clone(), queue.topic_id);
+    let group = queue.name.clone();
+    let topic_id = queue.topic_id;
     QueueMessagesRequest { operation, group, topic_id, partitions, ..Default::default() }
 }
 
@@ -124,7 +125,8 @@ impl Call {
             None => led(&topic, self.turn()).next(),
         };
         let (index, leader) = target.ok_or_else(|| no_leader(queue))?;
-        let (mut builder, timestamp) = (BatchBuilder::new(BatchOptions::default()), self.now_ms());
+        let mut builder = BatchBuilder::new(BatchOptions::default());
+        let timestamp = self.now_ms();
         let built = records.iter().try_for_each(|Outgoing { key, value, headers }| {
             builder.push(NewRecord { timestamp, key: key.as_deref(), value: Some(value), headers })
         });

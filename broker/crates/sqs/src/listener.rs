@@ -148,7 +148,8 @@ async fn serve_requests(
     // The date comes from the node's clock.
     builder.max_buf_size(MAX_BUFFER_BYTES).header_read_timeout(None).auto_date_header(false);
     let mut connection = builder.serve_connection(TokioIo::new(stream), service);
-    let (mut stopping, mut is_stopping) = (pin!(client.sqs.node.fetch.stopping.cancelled()), false);
+    let mut stopping = pin!(client.sqs.node.fetch.stopping.cancelled());
+    let mut is_stopping = false;
     loop {
         // The deadline moves closer when a request ends.
         let check_at = (Instant::now() + IDLE_TIMEOUT).min(*client.deadline.lock());
@@ -180,7 +181,8 @@ async fn respond(
     *client.deadline.lock() = Instant::now() + REQUEST_TIMEOUT;
     let asks_to_close =
         request.headers().get(CONNECTION).is_some_and(|it| it.as_bytes().eq_ignore_ascii_case(b"close"));
-    let (is_last, own) = (asks_to_close || request.version() != Version::HTTP_11, client.clone());
+    let is_last = asks_to_close || request.version() != Version::HTTP_11;
+    let own = client.clone();
     let mut responding = http::respond(own, request).boxed();
     tokio::select! {
         biased;

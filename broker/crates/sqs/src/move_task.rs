@@ -74,7 +74,8 @@ pub(crate) fn active(image: &MetadataImage) -> impl Iterator<Item = (Uuid, MoveT
 /// Changes the tasks of a source atomically. `edit` may run several times, also on its own result.
 pub(crate) async fn update<T>(sqs: &Sqs, topic_id: Uuid, edit: impl Fn(&mut Vec<MoveTask>) -> Result<T>) -> Result<T> {
     retrying(|| async {
-        let (subject, key) = (SqsSubject::MoveTasks, topic_id.to_string());
+        let subject = SqsSubject::MoveTasks;
+        let key = topic_id.to_string();
         let expected = subject.get(&sqs.node.image(), &key).map(str::to_owned);
         let mut tasks = parse(expected.as_deref());
         let result = edit(&mut tasks)?;

@@ -54,7 +54,9 @@ fn runs_here(sqs: &Sqs, image: &MetadataImage, topic_id: Uuid) -> bool {
 }
 
 pub(crate) async fn run(sqs: Arc<Sqs>) {
-    let (mut images, mut running, mut topics) = (sqs.node.applied.watch(), FuturesUnordered::new(), BTreeSet::new());
+    let mut images = sqs.node.applied.watch();
+    let mut running = FuturesUnordered::new();
+    let mut topics = BTreeSet::new();
     loop {
         let image = images.borrow_and_update().clone();
         for (topic_id, task) in move_task::active(&image) {
@@ -104,9 +106,11 @@ impl Mover {
 
     /// Returns the source's topic when the task has ended, or belongs to another broker.
     async fn run(mut self) -> Uuid {
-        let (mut saved_at, mut progressed_at) = (Instant::now(), Instant::now());
+        let mut saved_at = Instant::now();
+        let mut progressed_at = Instant::now();
         while let Some(stored) = self.stored_status() {
-            let (started, before) = (Instant::now(), self.handled());
+            let started = Instant::now();
+            let before = self.handled();
             match stored {
                 _ if !self.task.status.is_active() => {}
                 Status::Cancelling => self.task.status = Status::Cancelled,

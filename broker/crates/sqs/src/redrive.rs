@@ -42,7 +42,8 @@ struct AllowPolicy {
 }
 
 pub(crate) fn describe(call: &Call, queue: &Queue) -> Option<String> {
-    let (arn, count) = (call.arn(queue.dead_letter_topic()?), queue.share.max_deliveries);
+    let arn = call.arn(queue.dead_letter_topic()?);
+    let count = queue.share.max_deliveries;
     Some(format!(r#"{{"deadLetterTargetArn":"{arn}","maxReceiveCount":{count}}}"#))
 }
 

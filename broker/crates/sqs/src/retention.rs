@@ -22,7 +22,8 @@ pub(crate) fn topic_configs(call: &Call, period_ms: i64) -> Changes {
 /// Applies a new period to a topic whose configs match the old one.
 pub(crate) async fn follow(call: &Call, queue: &Queue, changes: &Changes) -> Result<()> {
     let (Some(old_ms), Some(new_ms)) = (queue.group.ttl_ms, period_ms(changes)) else { return Ok(()) };
-    let (node, topic) = (&call.sqs.node, ConfigResource::topic(&*queue.topic));
+    let node = &call.sqs.node;
+    let topic = ConfigResource::topic(&*queue.topic);
     let is_own = queue.sqs.created_ms.is_some() && queue.topic == queue.name;
     let follows =
         topic_configs(call, old_ms).iter().all(|(key, ms)| node.image().configs.value(&topic, key) == ms.as_deref());

@@ -79,7 +79,8 @@ impl Call {
             return;
         }
         let user = User { relay: self.sqs.watch_relay.clone(), ..self.user.clone() };
-        let (room, request) = (room.clone(), request(WAIT, queue, partitions));
+        let room = room.clone();
+        let request = request(WAIT, queue, partitions);
         self.sqs.spawn(async move {
             if ask(&user, leader, &request).await.is_err() {
                 sleep(RECHECK_INTERVAL).await;

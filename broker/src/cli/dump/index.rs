@@ -27,7 +27,8 @@ fn entries<K: PartialOrd + Default>(
     let content = read_all(file, MAX_INDEX)?;
     let entries = content.chunks_exact(size);
     let trailing = entries.remainder().len();
-    let (mut intact, mut last) = (true, None);
+    let mut intact = true;
+    let mut last = None;
     for entry in entries {
         // A preallocated index ends in zeros.
         if last.is_some() && entry.iter().all(|byte| *byte == 0) {
@@ -47,14 +48,16 @@ fn entries<K: PartialOrd + Default>(
 
 pub(super) fn offsets(file: &dyn DiskFile, base_offset: i64, out: &mut dyn Write) -> anyhow::Result<bool> {
     entries(file, 8, out, |entry| {
-        let (relative, position) = (i32_at(entry, 0), i32_at(entry, 4));
+        let relative = i32_at(entry, 0);
+        let position = i32_at(entry, 4);
         (format!("offset: {} position: {position}", base_offset.wrapping_add(relative.into())), relative)
     })
 }
 
 pub(super) fn times(file: &dyn DiskFile, base_offset: i64, out: &mut dyn Write) -> anyhow::Result<bool> {
     entries(file, 12, out, |entry| {
-        let (timestamp, relative) = (i64_at(entry, 0), i32_at(entry, 8));
+        let timestamp = i64_at(entry, 0);
+        let relative = i32_at(entry, 8);
         (format!("timestamp: {timestamp} offset: {}", base_offset.wrapping_add(relative.into())), (timestamp, relative))
     })
 }

@@ -17,7 +17,8 @@ const MAX_BATCH: usize = 1 << 30;
 pub(super) fn dump(file: &dyn DiskFile, start: i64, records: bool, out: &mut dyn Write) -> anyhow::Result<bool> {
     writeln!(out, "Log starting offset: {start}")?;
     let len = file.len()?;
-    let (mut position, mut intact) = (0_u64, true);
+    let mut position = 0_u64;
+    let mut intact = true;
     let mut transactions = OpenTransactions::default();
     while position < len {
         if is_padding(file, position, len)? {

@@ -18,7 +18,8 @@ pub(super) fn dump(file: &dyn DiskFile, out: &mut dyn Write) -> anyhow::Result<b
         writeln!(out, "too short for a snapshot: {} bytes", content.len())?;
         return Ok(false);
     }
-    let (version, checksum) = (content.get_i16(), content.get_u32());
+    let version = content.get_i16();
+    let checksum = content.get_u32();
     let computed = crc32c::crc32c(&content);
     let valid = checksum == computed;
     writeln!(out, "version: {version} checksum: {checksum}{}", if valid { "" } else { " wrong checksum" })?;

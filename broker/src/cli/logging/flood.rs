@@ -93,7 +93,8 @@ fn report(statements: &Mutex<Statements>) {
         all.map(|(statement, allowance)| (*statement, std::mem::take(&mut allowance.suppressed))).collect()
     };
     for (statement, suppressed) in counts.into_iter().filter(|(_, suppressed)| *suppressed > 0) {
-        let (logger, line) = (logger_of(statement.target()), statement.line());
+        let logger = logger_of(statement.target());
+        let line = statement.line();
         tracing::warn!(logger, line, suppressed, "suppressed lines of a log statement that repeats too often");
     }
 }

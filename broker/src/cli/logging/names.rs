@@ -18,7 +18,8 @@ where
     F: FormatEvent<S, N>,
 {
     fn format_event(&self, context: &FmtContext<'_, S, N>, mut writer: Writer<'_>, event: &Event<'_>) -> fmt::Result {
-        let (mut line, target) = (String::new(), event.metadata().target());
+        let mut line = String::new();
+        let target = event.metadata().target();
         self.0.format_event(context, Writer::new(&mut line), event)?;
         // A user's text cannot match, because its quotes are escaped.
         let field = |value: &str| format!(r#""target":"{value}""#);

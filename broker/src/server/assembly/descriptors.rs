@@ -17,7 +17,8 @@ const ENDS_PERCENT: i64 = 75;
 
 /// Starts the check. A simulated node has no process of its own to check.
 pub(super) fn watch(starting: &StartupContext) {
-    let (health, offload) = (starting.health.clone(), starting.offload);
+    let health = starting.health.clone();
+    let offload = starting.offload;
     if offload != Offload::Threads {
         return;
     }

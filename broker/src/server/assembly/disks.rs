@@ -46,7 +46,8 @@ pub(super) fn start(starting: &StartupContext, dirs: &OpenDirs, workers: &Arc<Wo
     let threads = (background.clone(), starting.offload);
     let mut watch = StallWatch::new(dirs.all(), starting.config.stall_timeout(), workers.clone(), threads);
     let mut devices: Vec<_> = dirs.all().iter().map(|dir| Device::of(dir.path(), starting.offload)).collect();
-    let (health, dirs) = (starting.health.clone(), dirs.clone());
+    let health = starting.health.clone();
+    let dirs = dirs.clone();
     background.spawn(async move {
         loop {
             tokio::time::sleep(SAMPLE_INTERVAL).await;
@@ -62,7 +63,9 @@ pub(super) fn start(starting: &StartupContext, dirs: &OpenDirs, workers: &Arc<Wo
 }
 
 pub(super) fn start_resigner(background: &Background, node: &Node) {
-    let (controller, config, directories) = (node.controller.clone(), node.config.clone(), node.directories.clone());
+    let controller = node.controller.clone();
+    let config = node.config.clone();
+    let directories = node.directories.clone();
     background.spawn(
         Resigner { node_id: node.id, controller, config, directories, partitions: node.partitions.clone() }.run(),
     );

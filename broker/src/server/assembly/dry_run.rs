@@ -19,7 +19,8 @@ use super::storage::configured_or_known_cluster;
 
 /// Returns the reasons why a node with this configuration would not start on this host, or would ignore a name. Blocks.
 pub(crate) fn dry_run(live: LiveConfig) -> Vec<Problem> {
-    let (config, disk) = (live.current(), goatq_storage::io::default_disk());
+    let config = live.current();
+    let disk = goatq_storage::io::default_disk();
     let mut problems = Vec::new();
     let mut report = |key: &str, what: String| {
         problems.push(Problem { key: key.to_owned(), origin: live.settings().origin(key).cloned(), what });

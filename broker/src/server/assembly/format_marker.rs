@@ -42,7 +42,8 @@ pub(super) async fn maintain(mut images: watch::Receiver<SharedImage>, dirs: Vec
 }
 
 fn mark(dir: &LogDir, level: i16) {
-    let (disk, path) = (&**dir.disk(), dir.path());
+    let disk = &**dir.disk();
+    let path = dir.path();
     if !dir.health().is_poisoned()
         && read(disk, path) < Some(level)
         && let Err(error) = replace_file(disk, &path.join(FILE_NAME), format!("{level}\n").as_bytes())

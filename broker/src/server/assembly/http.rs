@@ -63,7 +63,8 @@ pub(super) async fn start_http(starting: &StartupContext) -> Result<Option<Start
             tracing::warn!(%address, "HTTP logins are not encrypted; set http.ssl.enable=true or use a TLS proxy");
         }
     }
-    let (health, metrics) = (starting.health.clone(), starting.metrics.clone());
+    let health = starting.health.clone();
+    let metrics = starting.metrics.clone();
     let state = HttpState::new(health, metrics, starting.clock.clone(), starting.offload, access.clone());
     let serve = server.serve(state, starting.cancel.clone());
     thread.spawn(async move {
@@ -116,7 +117,8 @@ async fn sample_activity(node: Arc<Node>, health: Arc<Health>, cancel: Cancellat
         if cancel.run_until_cancelled(pause).await.is_none() {
             return;
         }
-        let (later, mut activity) = (read(), node.metrics.activity.lock());
+        let later = read();
+        let mut activity = node.metrics.activity.lock();
         activity.record(&earlier, &later, node.clock.wall_ms());
         activity.problems = health.problems();
         earlier = later;

@@ -68,7 +68,8 @@ fn bind_all(
     config: &BrokerConfig,
     listeners: &[Listener],
 ) -> Result<(BoundListeners, Addresses), StartError> {
-    let (mut bound, sockets) = (BoundListeners::of(starting.transport.clone()), sockets(&config.network));
+    let mut bound = BoundListeners::of(starting.transport.clone());
+    let sockets = sockets(&config.network);
     let mut addresses = BTreeMap::new();
     for listener in listeners {
         bound.set_policy(&listener.name, policy(starting, &listener.name));

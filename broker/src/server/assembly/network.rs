@@ -38,7 +38,8 @@ pub(super) fn sockets(config: &NetworkConfig) -> SocketConfig {
 
 /// Returns the complete network settings.
 pub(super) fn net_config(live: &LiveConfig) -> NetConfig {
-    let (config, defaults) = (&live.current().network, DeadlineConfig::default());
+    let config = &live.current().network;
+    let defaults = DeadlineConfig::default();
     let deadlines = DeadlineConfig {
         idle: config.idle_timeout,
         frame: config.frame_timeout,

@@ -76,7 +76,8 @@ fn check_directories(disk: &dyn Disk, config: &BrokerConfig, may_be_running: boo
     check_not_kafkas(disk, config).map_err(refusal)?;
     // Without a known cluster id no directory has one to compare.
     let cluster_id = configured_or_known_cluster(disk, config)?.unwrap_or_default();
-    let (mut all, mut ids) = (Vec::new(), BTreeMap::new());
+    let mut all = Vec::new();
+    let mut ids = BTreeMap::new();
     for path in paths(config) {
         let checked = check_directory(disk, &path, &cluster_id, config.identity.node_id);
         let (directory_id, contents) = match checked.and_then(|id| Ok((id, Contents::read(disk, &path)?))) {

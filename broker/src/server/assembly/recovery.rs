@@ -98,7 +98,8 @@ async fn recover(
     confirm: impl FnOnce(&str) -> bool,
 ) -> anyhow::Result<()> {
     let config = live.current();
-    let (own, id) = (identity(&config, dirs), config.identity.node_id);
+    let own = identity(&config, dirs);
+    let id = config.identity.node_id;
     let cluster = cluster_config(&config, &own, &BTreeMap::new(), (options.seed, None));
     let mut survivor = Survivor::open(cluster, &metadata_storage(options.disk.clone(), dirs, options.offload)).await?;
     let dialer = NodeDialer::new(options.transport.clone(), Arc::clone(live));
@@ -150,7 +151,8 @@ async fn catch_up(
 ) -> anyhow::Result<BTreeMap<i32, PeerState>> {
     let mut sources = BTreeSet::new();
     loop {
-        let (peers, voters) = (survivor.probe_peers(transport).await, survivor.voters());
+        let peers = survivor.probe_peers(transport).await;
+        let voters = survivor.voters();
         ensure!(
             !survivor.has_quorum(&peers),
             "the quorum is not lost: a majority of the voters have their metadata logs. Start this node instead, or stop \
@@ -225,7 +227,8 @@ fn local_replicas(
                     found.topic, found.partition
                 )
             })?;
-            let (end_offset, last_epoch) = (log.log_end_offset(), log.latest_epoch().unwrap_or(-1));
+            let end_offset = log.log_end_offset();
+            let last_epoch = log.latest_epoch().unwrap_or(-1);
             replicas.insert(
                 (topic.id, found.partition),
                 LocalReplica { directory: dir.directory_id(), end_offset, last_epoch },

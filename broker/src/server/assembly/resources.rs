@@ -67,7 +67,9 @@ fn sample_request_queue(starting: &StartupContext, workers: &Workers, worker: us
 
 /// Reports exhausted pools, and measures the main and network threads.
 pub(super) fn watch(starting: &StartupContext, workers: &Workers) {
-    let (metrics, health, clock) = (starting.metrics.clone(), starting.health.clone(), starting.clock.clone());
+    let metrics = starting.metrics.clone();
+    let health = starting.health.clone();
+    let clock = starting.clock.clone();
     if workers.are_threads() {
         for worker in 0..workers.count() {
             metrics.threads.add(format!("net-{worker}"), workers.activity(worker).turns.longest.clone());
@@ -93,7 +95,8 @@ pub(super) fn watch(starting: &StartupContext, workers: &Workers) {
 
 pub(super) fn fetch_state(starting: &mut StartupContext) -> FetchState {
     let seed = starting.seed();
-    let (config, machine) = (starting.config.current(), starting.config.machine());
+    let config = starting.config.current();
+    let machine = starting.config.machine();
     let max_partitions = usize::try_from(machine.memory / 4).unwrap_or(usize::MAX) / PARTITION_BYTES;
     let limits = FetchLimits {
         max_bytes: config.fetch.max_bytes,

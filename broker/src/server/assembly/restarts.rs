@@ -14,7 +14,8 @@ use super::storage::OpenDirs;
 
 /// Must run before the node enters [`Phase::Serving`]. Returns the wait for a turn to stop, if the broker has one.
 pub(super) fn start(starting: &StartupContext, node: &Node) -> Option<StopTurn> {
-    let (config, controller) = (node.config.current(), &node.controller);
+    let config = node.config.current();
+    let controller = &node.controller;
     if !controller.votes_alone() {
         let hold = hold_readiness(controller.clone(), config.quorum.auto_join, starting.health.clone());
         starting.spawn_until_cancelled(hold);
@@ -43,7 +44,8 @@ pub(super) async fn abandon_start(
     starting.cancel.cancel();
     starting.tracker.close();
     starting.tracker.wait().await;
-    let (dirs, now_ms) = (dirs.all(), starting.clock.wall_ms());
+    let dirs = dirs.all();
+    let now_ms = starting.clock.wall_ms();
     let close = move || {
         for dir in dirs {
             let LastShutdown::Clean { broker_epoch } = dir.last_shutdown() else {

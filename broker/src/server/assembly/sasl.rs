@@ -56,7 +56,9 @@ pub(super) async fn start(starting: &StartupContext, node: &Arc<Node>) -> Result
         }
     }
     if let Some(tokens) = &node.sasl.users.config.tokens {
-        let (controller, clock, interval) = (node.controller.clone(), node.clock.clone(), tokens.check_interval);
+        let controller = node.controller.clone();
+        let clock = node.clock.clone();
+        let interval = tokens.check_interval;
         starting.spawn_until_cancelled(async move {
             loop {
                 tokio::time::sleep(interval).await;

@@ -69,7 +69,8 @@ pub(super) fn start(
     });
     let Some((own, http)) = node.config.sqs().zip(node.config.http()) else { return Ok(None) };
     let listener = bind(starting, &own.address)?;
-    let (address, connections) = (listener.address(), TaskTracker::new());
+    let address = listener.address();
+    let connections = TaskTracker::new();
     let checks_signatures = http.mechanisms.is_some() || http.requires_certificate;
     if !address.ip().is_loopback() && checks_signatures && !http.has_tls {
         tracing::warn!(%address, "requests to the SQS API are not encrypted; set http.ssl.enable=true or use a TLS proxy");

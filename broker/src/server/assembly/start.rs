@@ -139,7 +139,8 @@ impl StartupContext {
         let config = Arc::new(LiveConfig::new(options.settings.clone(), options.machine.clone())?);
         let initial_config = config.current();
         let mut seeds = StdRng::from_seed(options.seed);
-        let (metrics, audit) = (Arc::new(Metrics::new()), Arc::new(AuditLog::new(options.clock.clone())));
+        let metrics = Arc::new(Metrics::new());
+        let audit = Arc::new(AuditLog::new(options.clock.clone()));
         let clock = Arc::new(CheckedClock::new(options.clock.clone(), config.max_clock_skew_ms()));
         metrics.collect_from(ClockMetrics(clock.clone()));
         let health = Arc::new(Health::default());
@@ -553,7 +554,8 @@ async fn open_directories(
     let mut entropy = Entropy::from_seed(starting.seed());
     let sole_voter = config.quorum.is_sole_voter(config.identity.node_id);
     if !sole_voter && config.identity.cluster_id.is_none() {
-        let (disk, config) = (disk.clone(), config.clone());
+        let disk = disk.clone();
+        let config = config.clone();
         let known = starting.offload.run(move || configured_or_known_cluster(&*disk, &config)).await?;
         known.ok_or_else(|| StartError::NoClusterId(entropy.uuid()))?;
     }
@@ -568,7 +570,8 @@ async fn open_directories(
 
 /// Starts the background tasks and registers the metrics collector.
 fn start_background_tasks(starting: &StartupContext, node: &Arc<Node>, dirs: &OpenDirs) {
-    let (images, health) = (node.applied.watch(), starting.health.clone());
+    let images = node.applied.watch();
+    let health = starting.health.clone();
     starting.spawn(catch_up(images, node.id, health, starting.cancel.clone()));
     starting.spawn(format_marker::maintain(node.applied.watch(), dirs.all(), starting.offload));
     let parts = TaskParts {

@@ -87,7 +87,9 @@ pub(super) fn open_dirs(
     let paths = paths(config);
     // Opening a directory fails if its cluster id differs from the configured one.
     let cluster_id = configured_or_known_cluster(&**disk, config)?.unwrap_or_else(|| entropy.uuid().to_string());
-    let (mut data, mut failed, mut metadata) = (Vec::with_capacity(paths.len()), Vec::new(), None);
+    let mut data = Vec::with_capacity(paths.len());
+    let mut failed = Vec::new();
+    let mut metadata = None;
     let mut last_error = None;
     for path in &paths {
         // Never change a directory that another process or node uses.
@@ -159,7 +161,8 @@ fn dir_config(
     recovery_thread_count: usize,
     entropy: &mut Entropy,
 ) -> LogDirConfig {
-    let (config, caches) = (live.current(), CacheLimits::default());
+    let config = live.current();
+    let caches = CacheLimits::default();
     if live.tail_cache_bytes() > live.machine().memory / 2 {
         tracing::warn!(
             "log.tail.cache.bytes is over half of the memory, so a burst of writes can exhaust it; lower the setting"

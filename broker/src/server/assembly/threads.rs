@@ -9,7 +9,8 @@ use goatq_runtime::threads::workers::Workers;
 
 /// Keeps the number of network threads in use and their tuning in step with `config`.
 pub(super) fn follow_config(config: Arc<LiveConfig>, workers: Arc<Workers>) -> impl Future<Output = ()> {
-    let (mut changes, mut count) = (config.changes(), config.current().network.threads);
+    let mut changes = config.changes();
+    let mut count = config.current().network.threads;
     tune(&config, &workers);
     async move {
         while changes.changed().await.is_ok() {

@@ -25,7 +25,8 @@ pub(super) fn store(
     background: Background,
     offload: Offload,
 ) -> Arc<RemoteStore> {
-    let (threads, config) = (lanes(config.machine().cores), config.tiering());
+    let threads = lanes(config.machine().cores);
+    let config = config.tiering();
     let has_thread = config.store.is_ok() && offload == Offload::Threads;
     let background = if has_thread {
         background.with_stop_timeout(outside::TIMEOUT).on_threads("tiering", threads)

@@ -302,7 +302,8 @@ pub(super) async fn search(call: &Call) -> Result<Response> {
 }
 
 async fn scan(call: &Call, mut request: ReadRequest) -> Result<Response> {
-    let (admin, topic) = (&call.admin, call.parameter("topic")?);
+    let admin = &call.admin;
+    let topic = call.parameter("topic")?;
     let types = DataTypes { key: request.key_type, value: request.value_type, guesses: request.guess_types };
     let filter = Filter::new(&request.filter, &request.expression)?.with_types(types);
     let limit = request.limit.unwrap_or(DEFAULT_RECORDS).clamp(1, MAX_RECORDS);

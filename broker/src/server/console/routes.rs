@@ -58,7 +58,8 @@ struct NewPassword {
 }
 
 pub(super) async fn dispatch(method: &str, route: &str, call: &Call) -> Result<Response> {
-    let (admin, name) = (&call.admin, || call.parameter("name"));
+    let admin = &call.admin;
+    let name = || call.parameter("name");
     match (method, route) {
         ("POST", "rights") => rights::check(call),
         ("GET", "cluster") => json(summaries::cluster(admin).await),

@@ -54,7 +54,8 @@ fn definition(call: &Call) -> Result<Definition> {
 }
 
 pub(super) async fn check(call: &Call) -> Result<Response> {
-    let (admin, name) = (&call.admin, call.parameter("name")?);
+    let admin = &call.admin;
+    let name = call.parameter("name")?;
     let verdict = admin.check_schema(name, None, &definition(call)?, false).await?;
     let latest_version = match admin.subject_versions(name, false).await {
         Err(error) if error.kind == ErrorKind::NotFound => None,
@@ -78,7 +79,8 @@ fn version(call: &Call, parameter: &str) -> Result<i32> {
 }
 
 pub(super) async fn subject(call: &Call) -> Result<Response> {
-    let (admin, name) = (&call.admin, call.parameter("name")?);
+    let admin = &call.admin;
+    let name = call.parameter("name")?;
     json(Ok(Subject {
         name,
         versions: admin.subject_versions(name, false).await?,

@@ -46,7 +46,8 @@ pub(super) struct GroupSummary {
 }
 
 pub(super) async fn cluster(admin: &Admin) -> Result<ClusterSummary> {
-    let (cluster, topics) = (admin.cluster().await?, admin.topics(None).await?);
+    let cluster = admin.cluster().await?;
+    let topics = admin.topics(None).await?;
     let empty = |broker: Broker| (broker.id, BrokerSummary { broker, leaders: 0, replicas: 0 });
     let mut brokers: BTreeMap<_, _> = cluster.brokers.into_iter().map(empty).collect();
     let mut summary = ClusterSummary { id: cluster.id, topics: topics.len(), ..Default::default() };

@@ -131,7 +131,8 @@ impl Visitor<'_> {
 
     /// Returns the principal.
     pub(in crate::server) async fn identify(&self) -> Result<String> {
-        let (methods, certified) = (self.methods(), self.peer.certified_user());
+        let methods = self.methods();
+        let certified = self.peer.certified_user();
         if self.logins.config.requires_certificate && certified.is_none() {
             return Err(unauthenticated("a client certificate is required"));
         }
@@ -153,7 +154,8 @@ impl Visitor<'_> {
 
     /// Requires a login and Describe on the cluster.
     pub(super) async fn authorize_scrape(&self) -> Result<()> {
-        let (principal, listener) = (self.identify().await?, &self.logins.config.login_listener.name);
+        let principal = self.identify().await?;
+        let listener = &self.logins.config.login_listener.name;
         if self.methods().is_none() && self.peer.certified_user().is_none() {
             return Err(unauthenticated("no listener authenticates clients, so nobody can log in"));
         }
@@ -178,7 +180,9 @@ impl Visitor<'_> {
 
     /// Checks the credentials, audits the result and remembers a success under `key`.
     async fn verify(&self, credentials: &Credentials, key: Key, mut lifetime: Duration) -> Result<String> {
-        let (node, methods, image) = (&self.node, self.methods().unwrap_or_default(), self.node.image());
+        let node = &self.node;
+        let methods = self.methods().unwrap_or_default();
+        let image = self.node.image();
         let (mechanism, claimed, principal) = match credentials {
             Credentials::Password { username, password } if methods.contains(&LoginMethod::Password) => {
                 let principal = node.sasl.verify_password(username, password, image.clone()).await;
@@ -210,7 +214,8 @@ impl Visitor<'_> {
 
     fn remember(&self, key: Key, principal: &str, mechanism: &str, lifetime: Duration, image: &MetadataImage) {
         self.node.audit.login(self.actor(principal), mechanism);
-        let (now, credentials) = (self.node.clock.monotonic(), self.logins.fingerprint(image, principal));
+        let now = self.node.clock.monotonic();
+        let credentials = self.logins.fingerprint(image, principal);
         let session = Session { principal: principal.to_owned(), expires_at: now + lifetime, credentials };
         self.logins.sessions.lock().insert(key, session, now);
     }
@@ -239,7 +244,8 @@ impl Visitor<'_> {
     }
 
     fn cookie_key(&self) -> Option<Key> {
-        let (prefix, headers) = (self.cookie_prefix(), self.headers.get_all(header::COOKIE));
+        let prefix = self.cookie_prefix();
+        let headers = self.headers.get_all(header::COOKIE);
         let mut cookies = headers.iter().flat_map(|value| value.as_bytes().split(|byte| *byte == b';'));
         let secret = cookies.find_map(|cookie| str::from_utf8(cookie).ok()?.trim().strip_prefix(&prefix))?;
         Some(self.logins.hash("cookie", secret))

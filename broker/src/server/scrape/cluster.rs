@@ -22,7 +22,8 @@ impl View {
     }
 
     fn node_info(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
-        let (id, config) = (self.node.id.to_string(), self.node.config.current());
+        let id = self.node.id.to_string();
+        let config = self.node.config.current();
         let roles = match (config.quorum.is_broker, config.quorum.is_controller) {
             (true, true) => "broker,controller",
             (true, false) => "broker",
@@ -38,7 +39,8 @@ impl View {
     }
 
     fn controller_gauges(&self, encoder: &mut DescriptorEncoder<'_>, is_active: bool) -> fmt::Result {
-        let (topics, brokers) = (&self.image.topics, &self.image.brokers);
+        let topics = &self.image.topics;
+        let brokers = &self.image.brokers;
         let partitions = || topics.iter().flat_map(|topic| &topic.partitions);
         let offline = partitions().filter(|partition| !partition.has_leader()).count();
         let imbalance = partitions().filter(|partition| partition.leader != partition.preferred_leader()).count();

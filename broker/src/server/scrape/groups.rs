@@ -244,7 +244,8 @@ impl View {
     /// The leader's readable offsets or, if the leader did not report them, those of an in-sync replica on this node.
     fn readable(&self, topic: &str, index: i32) -> Option<(PartitionId, Range<i64>)> {
         let topic = self.image.topics.by_name(topic)?;
-        let (key, in_sync) = ((topic.id, index), topic.partition(index)?.isr.contains(&self.node.id));
+        let key = (topic.id, index);
+        let in_sync = topic.partition(index)?.isr.contains(&self.node.id);
         let local = || {
             let replica = self.node.partitions.get_by_id(topic.id, index).filter(|_| in_sync)?;
             Some(replica.log_start_offset()..replica.high_watermark())

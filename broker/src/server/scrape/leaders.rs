@@ -31,7 +31,8 @@ impl WatermarkSource for LeaderWatermarks {
             let Some(node) = self.0.upgrade().filter(|node| node.image().brokers.len() > 1) else {
                 return ReadableOffsets::new();
             };
-            let (image, coordinator) = (node.image(), Arc::clone(&node));
+            let image = node.image();
+            let coordinator = Arc::clone(&node);
             let leaders = node.offload.run(move || remote_partitions(&coordinator)).await;
             let requests =
                 leaders.into_iter().map(|(leader, partitions)| readable_offsets(&node, &image, leader, partitions));

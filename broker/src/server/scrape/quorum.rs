@@ -53,8 +53,10 @@ impl QuorumHistory {
 
 impl View {
     pub(super) fn quorum(&self, encoder: &mut DescriptorEncoder<'_>, history: &mut QuorumHistory) -> fmt::Result {
-        let (status, activity) = (self.node.controller.status(), self.node.controller.activity());
-        let (is_leader, is_voter) = (status.leader == Some(self.node.id), status.voters.contains_key(&self.node.id));
+        let status = self.node.controller.status();
+        let activity = self.node.controller.activity();
+        let is_leader = status.leader == Some(self.node.id);
+        let is_voter = status.voters.contains_key(&self.node.id);
         let vote = activity.voted_for.filter(|_| is_voter);
         let family = |name: &str| format!("kafka_server_raftmetrics_{name}");
         for (name, help, value) in [

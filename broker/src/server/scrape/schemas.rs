@@ -10,7 +10,8 @@ use super::{View, count, gauges};
 
 impl View {
     pub(super) fn schemas(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
-        let (counts, counters) = (self.node.schemas.counts(), &self.node.schemas.counters);
+        let counts = self.node.schemas.counts();
+        let counters = &self.node.schemas.counters;
         gauges(
             encoder,
             &[

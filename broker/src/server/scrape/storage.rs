@@ -24,9 +24,11 @@ impl View {
         let partitions = &self.partitions;
         let size = |p: &Partition| i64::try_from(p.log().size()).unwrap_or(i64::MAX);
         by_partition(encoder, "kafka_log_log_size", "Bytes on disk.", partitions, size)?;
-        let (name, help) = ("kafka_log_log_logstartoffset", "Log start offset.");
+        let name = "kafka_log_log_logstartoffset";
+        let help = "Log start offset.";
         by_partition(encoder, name, help, partitions, Partition::log_start_offset)?;
-        let (name, help) = ("kafka_log_log_logendoffset", "Log end offset.");
+        let name = "kafka_log_log_logendoffset";
+        let help = "Log end offset.";
         by_partition(encoder, name, help, partitions, Partition::log_end_offset)?;
         let segments = |p: &Partition| count(p.log().segment_count());
         by_partition(encoder, "kafka_log_log_numlogsegments", "Segments.", partitions, segments)

@@ -9,7 +9,8 @@ use super::View;
 
 impl View {
     pub(super) fn tiering(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
-        let (store, status) = (&self.node.tiering.store, self.node.tiering.status());
+        let store = &self.node.tiering.store;
+        let status = self.node.tiering.status();
         if !store.is_configured() && status.failing_partitions == 0 && !status.is_store_in_doubt {
             return Ok(());
         }

@@ -47,15 +47,18 @@ impl View {
         for partition in &self.partitions {
             let Some(lag) = partition.lag() else { continue };
             max_lag = max_lag.max(lag);
-            let (leader, index) = (partition.leader().0, partition.index().to_string());
+            let leader = partition.leader().0;
+            let index = partition.index().to_string();
             let client = format!("ReplicaFetcherThread-0-{leader}");
             lags.integer(&[("clientId", &client), ("topic", partition.topic()), ("partition", &index)], lag)?;
         }
         let name = "kafka_server_replicafetchermanager_maxlag";
         Metric::gauge(encoder, name, "Maximum lag of any local follower, in records.")?
             .integer(&[("clientId", "Replica")], max_lag)?;
-        let (throttles, now) = (&self.node.throttles, self.node.clock.monotonic());
-        let (sent, fetched) = (throttles.leader().rate(now), throttles.follower().rate(now));
+        let throttles = &self.node.throttles;
+        let now = self.node.clock.monotonic();
+        let sent = throttles.leader().rate(now);
+        let fetched = throttles.follower().rate(now);
         let help = "Throttled replication traffic, in bytes per second.";
         for (name, rate) in [
             ("kafka_server_leaderreplication_byte_rate", sent),

@@ -78,7 +78,8 @@ fn give_up(image: &MetadataImage, mirror_id: Uuid, acl: &Acl) -> Vec<MetadataRec
 
 /// Creates (`true`) and gives up (`false`) ACLs. Skips a change that would alter the access to a promoted topic.
 pub(super) fn change(image: &MetadataImage, mirror: &MirrorRecord, changes: &[(Acl, bool)]) -> Vec<MetadataRecord> {
-    let (promoted, none) = (promoted_topics(image, mirror.id), BTreeSet::new());
+    let promoted = promoted_topics(image, mirror.id);
+    let none = BTreeSet::new();
     let mut records = Vec::new();
     for (acl, add) in changes {
         let mut on_promoted =

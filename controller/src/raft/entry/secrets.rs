@@ -13,7 +13,8 @@ const HIDDEN: &str = "[hidden]";
 /// content decides, because a segment may have been copied out of its directory.
 pub fn hide_secrets(value: &Bytes, is_sensitive: impl Fn(ConfigKind, &str) -> bool) -> Option<Bytes> {
     let EntryData { based_on, records } = decode_data(value.clone())?;
-    let (mut shown, mut has_secret) = (BytesMut::new(), false);
+    let mut shown = BytesMut::new();
+    let mut has_secret = false;
     for mut record in MetadataRecord::decode_all(records).ok()? {
         let secrets = match &mut record {
             MetadataRecord::Config(config) => {

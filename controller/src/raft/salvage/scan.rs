@@ -36,7 +36,8 @@ impl Scan {
         let file: Arc<Path> = path.into();
         self.files.insert(base, file.clone());
         let mut next = base;
-        let (mut position, mut intact_end) = (0, 0);
+        let mut position = 0;
+        let mut intact_end = 0;
         while position + BATCH_HEADER_LEN <= bytes.len() {
             // No CRC covers the offset, so it must fit the number of bytes that were skipped.
             let skipped = position - intact_end;

@@ -143,7 +143,7 @@ const LAYERS: &[(&str, &str)] = &[
 ];
 
 /// How many lines may have each discouraged form. Lower a limit after rewriting some, and never raise it.
-const MAX_TUPLE_LETS: usize = 1_418;
+const MAX_TUPLE_LETS: usize = 592;
 const MAX_CONDITION_FILTERS: usize = 284;
 
 const THIS_FILE: &str = "integration/rust/tidy/tests/tidy.rs";

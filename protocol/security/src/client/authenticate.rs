@@ -38,7 +38,8 @@ impl ClientSecurity {
         Box::pin(credentials.prepare(Some(host))).await.map_err(to_io_error)?;
         select_mechanism(channel, credentials.mechanism()).await?;
         let mut exchange = credentials.start(host).map_err(to_io_error)?;
-        let (mut challenge, mut lifetime_ms) = (Bytes::new(), 0);
+        let mut challenge = Bytes::new();
+        let mut lifetime_ms = 0;
         for _ in 0..MAX_ROUND_TRIPS {
             // A step may derive a key, or read a file.
             let token;

@@ -63,7 +63,8 @@ impl ClientCredentials {
         let secret = match mechanism.as_str() {
             "PLAIN" => Secret::Plain(format!("\0{}\0{}", option("username")?, option("password")?)),
             "SCRAM-SHA-256" | "SCRAM-SHA-512" => {
-                let (name, password) = (option("username")?, option("password")?);
+                let name = option("username")?;
+                let password = option("password")?;
                 Secret::Scram(ScramUser::new(&mechanism, name, password, module.flag("tokenauth")).into())
             }
             "OAUTHBEARER" => Secret::Bearer(TokenSource::new(properties, &module)?.into()),

@@ -83,7 +83,8 @@ pub type Sections = BTreeMap<String, Vec<LoginModule>>;
 /// The text is not a list of modules.
 pub fn parse(text: &str) -> Result<Vec<LoginModule>, JaasError> {
     let pass = |is_lenient| {
-        let (mut parser, mut modules) = (Parser { text, rest: text, is_lenient }, Vec::new());
+        let mut parser = Parser { text, rest: text, is_lenient };
+        let mut modules = Vec::new();
         while !parser.is_at_end() {
             modules.push(parser.module()?);
         }
@@ -97,7 +98,8 @@ pub fn parse(text: &str) -> Result<Vec<LoginModule>, JaasError> {
 /// # Errors
 /// The text is not a list of sections with distinct names.
 pub fn parse_sections(text: &str) -> Result<Sections, JaasError> {
-    let (mut parser, mut sections) = (Parser { text, rest: text, is_lenient: false }, Sections::new());
+    let mut parser = Parser { text, rest: text, is_lenient: false };
+    let mut sections = Sections::new();
     while !parser.is_at_end() {
         let name = parser.name("a section name, such as KafkaServer")?;
         if sections.contains_key(&name) {

@@ -62,7 +62,8 @@ impl ScramUser {
         let iterations = iterations.filter(|count| ITERATIONS.contains(&count.get()));
         let iterations = iterations.ok_or_else(|| rejected("the iteration count is not between 4096 and 16384"))?;
 
-        let (salted, algorithm) = (self.salted_password(salt, iterations), self.algorithms.0);
+        let salted = self.salted_password(salt, iterations);
+        let algorithm = self.algorithms.0;
         let message = format!("{},{server_first},c=biws,r={full_nonce}", self.first(nonce));
         let sign = |key: &[u8]| hmac::sign(&hmac::Key::new(algorithm, key), message.as_bytes());
         let client_key = hmac::sign(&salted, b"Client Key");

@@ -92,7 +92,8 @@ pub fn https_config(properties: &Properties, trusted: Certificates) -> Result<Cl
 }
 
 fn build(inputs: &Inputs) -> Result<Context, TlsError> {
-    let (identity, trusted) = (store::identity(inputs)?, store::trusted(inputs, Peers::Servers)?);
+    let identity = store::identity(inputs)?;
+    let trusted = store::trusted(inputs, Peers::Servers)?;
     let chain = identity.as_ref().map_or(&[][..], |identity| &identity.cert);
     let subject = chain.first().and_then(|der| distinguished_name::subject(der));
     let expiries = Expiries::new(chain, trusted.as_deref().unwrap_or_default());

@@ -57,7 +57,8 @@ struct Presented<'a> {
 impl<'a> Presented<'a> {
     /// Renames extensions to an unassigned id and makes them non-critical. No length changes.
     fn new(der: &'a [u8], is_leaf: bool) -> Option<Self> {
-        let (original, mut masked) = (store::parse(der)?, der.to_vec());
+        let original = store::parse(der)?;
+        let mut masked = der.to_vec();
         for extension in original.extensions() {
             let [0x55, 0x1d, arc] = extension.oid.as_bytes() else { continue };
             if !(MASKED.contains(arc) || is_leaf && *arc == BASIC_CONSTRAINTS) {
@@ -146,7 +147,8 @@ pub(super) fn verify(trust: &Trust, der: &[u8], issuers: &[CertificateDer<'_>], 
         subject_public_key_info: root.subject_public_key_info.as_ref().into(),
         name_constraints: None,
     });
-    let (anchors, leaf) = (anchors.collect::<Vec<_>>(), EndEntityCert::try_from(leaf).map_err(tls_error)?);
+    let anchors = anchors.collect::<Vec<_>>();
+    let leaf = EndEntityCert::try_from(leaf).map_err(tls_error)?;
     let check_path = |path: &VerifiedPath<'_>| chain.check_path(path, trust);
     leaf.verify_for_usage(&algorithms, &anchors, others, now, KeyUsage::client_auth(), None, Some(&check_path))
         .map_err(tls_error)?;

@@ -32,7 +32,8 @@ pub(super) fn subject(der: &[u8]) -> Option<String> {
 }
 
 fn attribute(attribute: &AttributeTypeAndValue<'_>) -> Option<String> {
-    let (oid, value) = (attribute.attr_type().to_id_string(), attribute.attr_value());
+    let oid = attribute.attr_type().to_id_string();
+    let value = attribute.attr_value();
     let keyword = KEYWORDS.iter().find(|(known, _)| *known == oid).map(|(_, keyword)| *keyword);
     if let Some((keyword, text)) = keyword.zip(text(value)) {
         return Some(format!("{keyword}={}", escape(&text)));

@@ -45,9 +45,11 @@ pub(super) fn decrypt_pkcs8(der: &[u8], password: &str) -> Result<Vec<u8>, Decry
     if !(1..=MAX_ITERATIONS as i32).contains(&iterations) {
         return Err(Unsupported);
     }
-    let (salt, data) = (salt.as_bytes(), info.encrypted_data.as_bytes());
+    let salt = salt.as_bytes();
+    let data = info.encrypted_data.as_bytes();
     let derive = |kind, len| derive_key_utf8::<Sha1>(password, salt, kind, iterations, len).map_err(|_| WrongPassword);
-    let (key, iv) = (|len| derive(Pkcs12KeyType::EncryptionKey, len), || derive(Pkcs12KeyType::Iv, 8));
+    let key = |len| derive(Pkcs12KeyType::EncryptionKey, len);
+    let iv = || derive(Pkcs12KeyType::Iv, 8);
     match info.encryption_algorithm.oid.to_string().as_str() {
         PBE_SHA1_3DES => decrypt_cbc::<des::TdesEde3>(&key(24)?, &iv()?, data),
         PBE_SHA1_RC2_128 => decrypt_cbc::<rc2::Rc2>(&key(16)?, &iv()?, data),

@@ -42,7 +42,8 @@ pub(super) fn permits(issuer: &X509Certificate<'_>, below: &[&X509Certificate<'_
 
 fn encoded_lists(issuer: &X509Certificate<'_>) -> Option<usize> {
     let extension = issuer.get_extension_unique(&OID_X509_EXT_NAME_CONSTRAINTS).ok()??;
-    let (mut rest, mut count) = (Any::from_der(extension.value).ok()?.1.data, 0);
+    let mut rest = Any::from_der(extension.value).ok()?.1.data;
+    let mut count = 0;
     while !rest.is_empty() {
         (rest, count) = (Any::from_der(rest).ok()?.0, count + 1);
     }
@@ -114,7 +115,8 @@ fn contains(subtree: &GeneralName<'_>, name: &GeneralName<'_>) -> Option<bool> {
 
 /// A pattern is one host, or with a leading dot all hosts below a domain.
 fn is_host_in(host: &str, pattern: &str) -> bool {
-    let (host, pattern) = (host.to_ascii_lowercase(), pattern.to_ascii_lowercase());
+    let host = host.to_ascii_lowercase();
+    let pattern = pattern.to_ascii_lowercase();
     if pattern.starts_with('.') { host.ends_with(&pattern) } else { host == pattern }
 }
 

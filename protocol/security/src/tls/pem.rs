@@ -24,7 +24,8 @@ pub(super) fn blocks(text: &str) -> Result<Vec<Block>, &'static str> {
 fn block(text: &str) -> Result<Block, &'static str> {
     let parts = text.split_once("-END").and_then(|(block, _)| block.split_once('-'));
     let (label, body) = parts.ok_or("has a PEM block without an END line")?;
-    let (mut encoded, mut dek_info) = (String::new(), None);
+    let mut encoded = String::new();
+    let mut dek_info = None;
     for line in body.trim_matches('-').lines() {
         match line.trim().split_once(':') {
             Some(("DEK-Info", value)) => dek_info = Some(value.trim().to_owned()),

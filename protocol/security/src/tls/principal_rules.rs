@@ -87,7 +87,8 @@ fn until_slash(text: &str) -> Option<(&str, &str)> {
 
 /// Rewrites the escapes that mean something else in Java, whose predefined classes are ASCII.
 pub(crate) fn from_java(pattern: &str) -> String {
-    let (mut rewritten, mut rest) = (String::new(), pattern.chars());
+    let mut rewritten = String::new();
+    let mut rest = pattern.chars();
     while let Some(character) = rest.next() {
         match (character == '\\').then(|| rest.next()).flatten() {
             None => rewritten.push(character),
@@ -110,7 +111,8 @@ pub(crate) fn from_java(pattern: &str) -> String {
 }
 
 pub(crate) fn parse_replacement(text: &str, pattern: &Regex) -> Option<Vec<Piece>> {
-    let (mut pieces, mut rest) = (Vec::new(), text.chars().peekable());
+    let mut pieces = Vec::new();
+    let mut rest = text.chars().peekable();
     let digit = |character: &char| character.to_digit(10).map(|digit| digit as usize);
     while let Some(character) = rest.next() {
         pieces.push(match character {
@@ -150,7 +152,9 @@ impl PrincipalRules {
 
 /// Replaces every match. Unlike the `regex` crate, Java also finds an empty match directly after another match.
 pub(crate) fn replace_all(name: &str, pattern: &Regex, replacement: &[Piece]) -> String {
-    let (mut result, mut copied, mut next) = (String::new(), 0, Some(0));
+    let mut result = String::new();
+    let mut copied = 0;
+    let mut next = Some(0);
     while let Some(captures) = next.and_then(|at| pattern.captures_at(name, at)) {
         let found = captures.get_match();
         result.push_str(&name[copied..found.start()]);

@@ -138,7 +138,8 @@ fn build(inputs: &Inputs) -> Result<Context, TlsError> {
         let reason = format!("has no suite for the server's {:?} key", identity.key.algorithm());
         return Err(TlsError::new(protocols::CIPHER_SUITES, reason));
     }
-    let (chain, trusted) = (&identity.cert, store::trusted(inputs, Peers::Clients)?);
+    let chain = &identity.cert;
+    let trusted = store::trusted(inputs, Peers::Clients)?;
     let subject = chain.first().and_then(|der| distinguished_name::subject(der));
     let leaf = chain.first().and_then(|der| store::parse(der));
     let alternative_names =

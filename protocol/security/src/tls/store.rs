@@ -38,7 +38,8 @@ fn password_error(inputs: &Inputs, source: &Source, key: &'static str) -> TlsErr
 
 impl<'a> Store<'a> {
     fn open(inputs: &Inputs, source: &'a Source, password_key: &'static str) -> Result<Self, TlsError> {
-        let (bytes, password) = (&source.bytes, inputs.get(password_key));
+        let bytes = &source.bytes;
+        let password = inputs.get(password_key);
         if bytes.starts_with(&java_store::MAGIC) {
             let entries = java_store::entries(bytes).ok_or_else(|| source.error("is a corrupt JKS store"))?;
             // As in Java, reading certificates needs no password.

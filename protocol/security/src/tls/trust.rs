@@ -64,7 +64,8 @@ fn has_signed(
 
 fn check_validity(certificate: &X509Certificate<'_>, time: UnixTime) -> Result<(), Error> {
     let unix = |at: ASN1Time| UnixTime::since_unix_epoch(Duration::from_secs(at.timestamp().try_into().unwrap_or(0)));
-    let (not_before, not_after) = (unix(certificate.validity().not_before), unix(certificate.validity().not_after));
+    let not_before = unix(certificate.validity().not_before);
+    let not_after = unix(certificate.validity().not_after);
     if time > not_after {
         return Err(CertificateError::ExpiredContext { time, not_after }.into());
     }

@@ -88,7 +88,8 @@ impl<D: Driver> OsDirect<D> {
         if !file.metadata()?.is_file() {
             return Err(Errno::ISDIR.into());
         }
-        let (file, driver) = (OpenFile::new(file, &disk.closer), disk.driver.clone());
+        let file = OpenFile::new(file, &disk.closer);
+        let driver = disk.driver.clone();
         Ok(OsDirect { file, driver, direct, writes: Arc::default() })
     }
 }
@@ -147,7 +148,8 @@ pub(super) fn open_cold(file: &OpenFile, offset: u64, len: usize) -> io::Result<
 /// Reads the remaining bytes. Blocks.
 pub(in crate::io) fn read_direct(file: &File, read: &mut DirectRead) -> io::Result<()> {
     loop {
-        let (at, missing) = (read.offset + read.buffer.len() as u64, read.len - read.buffer.len());
+        let at = read.offset + read.buffer.len() as u64;
+        let missing = read.len - read.buffer.len();
         let count = retry(|| rustix::io::pread(file, &mut *read.buffer.spare(missing), at))?;
         if !read.record_read(count) {
             return Ok(());

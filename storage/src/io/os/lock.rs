@@ -60,7 +60,8 @@ mod tests {
     #[test]
     fn a_file_has_one_lock_which_outlasts_a_refused_attempt() {
         let dir = tempfile::tempdir().unwrap();
-        let (path, disk) = (dir.path().join(".lock"), BlockingDisk::new(1));
+        let path = dir.path().join(".lock");
+        let disk = BlockingDisk::new(1);
         let _lock = disk.lock_file(&path).unwrap();
         assert_eq!(disk.lock_file(&path).unwrap_err().kind(), io::ErrorKind::WouldBlock);
         let locked = LOCKED.lock();

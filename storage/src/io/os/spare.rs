@@ -55,7 +55,8 @@ impl FdReserve {
         let mut reserved = self.reserved.lock();
         let times = self.used.fetch_add(1, Ordering::Relaxed);
         if times.is_multiple_of(WARN_EVERY) {
-            let (left, times) = (reserved.len(), times + 1);
+            let left = reserved.len();
+            let times = times + 1;
             tracing::warn!(%error, left, times, "too many open files; using reserved file descriptors for disk I/O. Raise the limit on open files \
              (ulimit -n)");
         }

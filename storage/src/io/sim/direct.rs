@@ -79,7 +79,9 @@ impl DirectFile for SimDirect {
     }
 
     fn write(&self, buffer: AlignedBuffer, offset: u64, mode: DirectMode) -> IoFuture<AlignedBuffer> {
-        let (start, end, path) = (self.clone_handle(), self.clone_handle(), self.node.lock().path.clone());
+        let start = self.clone_handle();
+        let end = self.clone_handle();
+        let path = self.node.lock().path.clone();
         Box::pin(SimOp::write(
             self.disk.clone(),
             path,

@@ -174,7 +174,9 @@ impl DiskFile for SimFile {
     }
 
     fn sync(&self) -> IoFuture<()> {
-        let (start, end, path) = (self.clone_handle(), self.clone_handle(), self.node.lock().path.clone());
+        let start = self.clone_handle();
+        let end = self.clone_handle();
+        let path = self.node.lock().path.clone();
         let bytes = std::mem::take(&mut self.node.lock().dirty_bytes);
         Box::pin(SimOp::write(
             self.disk.clone(),
@@ -271,7 +273,8 @@ impl DiskFile for SimDir {
         Box::pin(std::future::ready(is_dir()))
     }
     fn sync(&self) -> IoFuture<()> {
-        let (node, dir) = (self.node.clone(), self.clone_handle());
+        let node = self.node.clone();
+        let dir = self.clone_handle();
         Box::pin(SimOp::new(self.disk.clone(), move || node.lock().changes(), move |upto| dir.finish_sync(upto)))
     }
     fn sync_now(&self) -> io::Result<()> {

@@ -32,9 +32,12 @@ impl Change {
         let (Change::Write { offset: a, data: x }, Change::Write { offset: b, data: y }) = (self, later) else {
             return;
         };
-        let (start, end) = ((*a).max(*b), (*a + x.len() as u64).min(*b + y.len() as u64));
+        let start = (*a).max(*b);
+        let end = (*a + x.len() as u64).min(*b + y.len() as u64);
         if start < end {
-            let (from, to, len) = ((start - *a) as usize, (start - *b) as usize, (end - start) as usize);
+            let from = (start - *a) as usize;
+            let to = (start - *b) as usize;
+            let len = (end - start) as usize;
             x[from..from + len].copy_from_slice(&y[to..to + len]);
         }
     }

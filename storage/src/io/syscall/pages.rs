@@ -52,7 +52,8 @@ impl Pages {
         let len = bytes.max(1).checked_next_multiple_of(unit).ok_or(io::ErrorKind::OutOfMemory)?;
         // Over-allocate so that the start can be aligned to a huge page.
         let mapped = if huge { len.saturating_add(HUGE_PAGE_BYTES) } else { len };
-        let (access, kind) = (libc::PROT_READ | libc::PROT_WRITE, libc::MAP_PRIVATE | libc::MAP_ANONYMOUS);
+        let access = libc::PROT_READ | libc::PROT_WRITE;
+        let kind = libc::MAP_PRIVATE | libc::MAP_ANONYMOUS;
         // SAFETY: a new mapping at an address that the kernel chooses does not affect memory in use.
         let start = unsafe { libc::mmap(ptr::null_mut(), mapped, access, kind, -1, 0) };
         if start == libc::MAP_FAILED {

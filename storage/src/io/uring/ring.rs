@@ -129,7 +129,8 @@ impl Ring {
                     .build()
             }
             Operation::ReadDirect { file, read } => {
-                let (at, missing) = (read.offset + read.buffer.len() as u64, read.len - read.buffer.len());
+                let at = read.offset + read.buffer.len() as u64;
+                let missing = read.len - read.buffer.len();
                 let remaining = read.buffer.spare(missing.min(MAX_IO_BYTES));
                 opcode::Read::new(types::Fd(file.as_raw_fd()), remaining.as_mut_ptr(), remaining.len() as u32)
                     .offset(at)

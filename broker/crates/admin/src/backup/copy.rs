@@ -165,7 +165,9 @@ impl Copier<'_> {
 
     /// Discards the copy so far. Fails if the log lacks records that this backup must have.
     async fn start_afresh(&self, job: &Job, stop: Stop) -> Result<()> {
-        let (name, index, old) = (&job.name, job.partition, self.draft.copy(job));
+        let name = &job.name;
+        let index = job.partition;
+        let old = self.draft.copy(job);
         let mut start = job.start;
         let diverged_at = match stop {
             Stop::Missing(offset) => {
@@ -246,11 +248,13 @@ impl Copier<'_> {
 
     /// Extends the copy to the job's end.
     async fn extend(&self, job: &Job) -> Result<Option<Stop>> {
-        let (copy, time_ms) = (self.draft.copy(job), self.time_ms());
+        let copy = self.draft.copy(job);
+        let time_ms = self.time_ms();
         let mut tail = Tail::of(&copy);
         let may_miss_deletions = tail.offset < job.end && self.may_miss_deletions(job, copy.updated_ms).await?;
         while tail.offset < job.end {
-            let (id, mut writer) = (new_id()?, None);
+            let id = new_id()?;
+            let mut writer = None;
             let stop = self.fill(job, &mut tail, id, &mut writer).await;
             let stop = stop.map(|stop| stop.or((tail.is_compacted && may_miss_deletions).then_some(Stop::Stale)));
             let Some(writer) = writer else { return stop };
@@ -287,7 +291,8 @@ impl Copier<'_> {
             let Some((leader, records)) = self.fetch(job, (tail.offset, tail.epoch), FETCH_BYTES).await? else {
                 return Ok(Some(Stop::Missing(tail.offset)));
             };
-            let (from, batches) = (tail.offset, tail.advance(&records, job.end)?);
+            let from = tail.offset;
+            let batches = tail.advance(&records, job.end)?;
             if job.is_compacted && tail.is_compacted {
                 self.check_compaction(job, leader, from).await?;
             }
@@ -323,7 +328,8 @@ impl Copier<'_> {
         (fetch_offset, last_fetched_epoch): (i64, i32),
         max_bytes: i32,
     ) -> Result<Option<(Target, Bytes)>> {
-        let (name, partition) = (&job.name, job.partition);
+        let name = &job.name;
+        let partition = job.partition;
         let partitions = vec![FetchPartition {
             partition,
             fetch_offset,

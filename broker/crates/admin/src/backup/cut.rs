@@ -83,7 +83,8 @@ impl Cut {
     }
 
     fn leaves_out(&self, header: &BatchHeader) -> bool {
-        let (id, offset) = (header.producer_id, header.base_offset);
+        let id = header.producer_id;
+        let offset = header.base_offset;
         self.scanned.open.get(&id).is_some_and(|first_offset| *first_offset <= offset)
             || self.changes.range((id, i64::MIN)..=(id, offset)).next_back().is_some_and(|(_, left_out)| *left_out)
     }

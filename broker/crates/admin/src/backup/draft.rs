@@ -155,7 +155,8 @@ impl<'a> Draft<'a> {
 
     /// Records the progress since the last checkpoint, if there is any.
     pub(super) async fn checkpoint(&self) -> Result<()> {
-        let (repository, unsaved) = (self.repository, self.unsaved.borrow().clone());
+        let repository = self.repository;
+        let unsaved = self.unsaved.borrow().clone();
         if !self.is_stale.get() {
             return Ok(());
         }
@@ -221,7 +222,8 @@ impl<'a> Draft<'a> {
 
     /// Writes the manifest, from which on the backup exists.
     pub(super) async fn publish(&self, manifest: &Manifest, series: (Uuid, Option<i64>)) -> Result<()> {
-        let (repository, key) = (self.repository, self.repository.manifest_key(&manifest.id()));
+        let repository = self.repository;
+        let key = self.repository.manifest_key(&manifest.id());
         if self.is_indexed {
             let root = Root { series: series.0, announced_ms: series.1, ..self.write_index(manifest).await? };
             repository.bucket.put_document(&key, &RootDocument { root: &root }).await?;
@@ -236,7 +238,8 @@ impl<'a> Draft<'a> {
 
     /// Writes the catalog and the shards that differ from the parent's.
     async fn write_index(&self, manifest: &Manifest) -> Result<Root> {
-        let (repository, parent) = (self.repository, self.previous().filter(|previous| previous.is_parent));
+        let repository = self.repository;
+        let parent = self.previous().filter(|previous| previous.is_parent);
         let parent_root = parent.and_then(Previous::root);
         let by_shard = |copies: &mut dyn Iterator<Item = (PartitionId, &PartitionCopy)>, time_ms| {
             let mut shards = BTreeMap::<_, Copies>::new();

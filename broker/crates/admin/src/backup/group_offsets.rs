@@ -71,7 +71,8 @@ fn decode(key: Option<Bytes>, value: Option<Bytes>) -> Option<(OffsetCommitKey, 
 
 /// Returns the offsets that were committed to a partition of `__consumer_offsets` by `time_ms`.
 pub(super) async fn committed_by(log: StoredLog<'_>, time_ms: i64) -> Result<GroupOffsets<OffsetCommitValue>> {
-    let (mut shard, point) = (Shard::default(), RestorePoint { time_ms, filters_records: true });
+    let mut shard = Shard::default();
+    let point = RestorePoint { time_ms, filters_records: true };
     log.replay(point, 0, async |batches, _| batches.iter().try_for_each(|batch| shard.replay(batch))).await?;
     let mut groups = GroupOffsets::new();
     for ((group, topic, partition), (_, value)) in shard.committed {
@@ -92,7 +93,8 @@ impl Admin {
         self.retrying(|| async {
             let mut groups = GroupOffsets::new();
             for group in self.all_groups().await?.iter().filter(|group| is_wanted(group.group_type)) {
-                let (coordinator, ids) = (Target::Broker(group.coordinator), vec![group.name.as_str().into()]);
+                let coordinator = Target::Broker(group.coordinator);
+                let ids = vec![group.name.as_str().into()];
                 for (name, offsets) in self.committed(coordinator, group.group_type, ids).await? {
                     let offsets = offsets.map_err(|error| maybe_stale(error).about(format_args!("group {name}")))?;
                     let topics = groups.entry(name).or_default();

@@ -83,7 +83,8 @@ impl Repository {
 
     /// Writes an object as gzipped JSON, and returns its id.
     pub(super) async fn put_index(&self, folder: Key, content: &impl Serialize) -> Result<Uuid> {
-        let (id, json) = (new_id()?, serde_json::to_vec(content).map_err(failed)?);
+        let id = new_id()?;
+        let json = serde_json::to_vec(content).map_err(failed)?;
         if json.len() as u64 > MAX_BYTES {
             let bytes = json.len();
             return Err(failed(format!("an index has {bytes} bytes; the limit is {MAX_BYTES}. Select fewer topics")));
@@ -95,7 +96,8 @@ impl Repository {
     }
 
     pub(super) async fn get_index<T: DeserializeOwned>(&self, folder: Key, id: Uuid) -> Result<T, ObjectError> {
-        let (key, mut json) = (index_key(folder, id), Vec::new());
+        let key = index_key(folder, id);
+        let mut json = Vec::new();
         let compressed = self.bucket.get(&key, MAX_BYTES).await?;
         // The decoder verifies the checksum.
         let read = GzDecoder::new(&compressed[..]).take(MAX_BYTES + 1).read_to_end(&mut json);

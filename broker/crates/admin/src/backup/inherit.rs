@@ -122,7 +122,8 @@ impl Repository {
         is_indexed: bool,
         parallel: usize,
     ) -> Result<Inherited> {
-        let (mut inherited, mut interrupted) = (Inherited::default(), BTreeMap::new());
+        let mut inherited = Inherited::default();
+        let mut interrupted = BTreeMap::new();
         if let Some(mut old) = self.checkpoint().await? {
             inherited.checkpoint_shards.extend(old.root.iter().flat_map(|root| root.shards.values()));
             let is_usable = (old.full || !manifest.full) && (is_indexed || old.root.is_none());
@@ -139,7 +140,9 @@ impl Repository {
             job.delete_retention_ms = job.delete_retention_ms.min(*retention.get(&job.topic_id).unwrap_or(&i64::MAX));
             let complete = previous.and_then(|previous| previous.copies.get(&job.id()));
             if let Some(end) = complete.map(PartitionCopy::end_offset).filter(|end| *end > job.end) {
-                let (name, index, now) = (&job.name, job.partition, job.end);
+                let name = &job.name;
+                let index = job.partition;
+                let now = job.end;
                 inherited.truncated.get_or_insert(format!("partition {name}-{index} ended at {end}, and now at {now}"));
             }
             let resumed = interrupted.remove(&job.id()).inspect(|_| _ = inherited.resumed.insert(position));
@@ -191,7 +194,9 @@ impl Repository {
 
 /// Returns the shards that fit into [`CHECK_REQUESTS`] from `first` on, or else all, and the shard after them.
 fn shards_to_check(manifest: &Manifest, jobs: &[Job], first: Option<u8>) -> (BTreeSet<u8>, u8) {
-    let (mut requests, mut shards, mut spent) = ([0; 256], BTreeSet::new(), 0);
+    let mut requests = [0; 256];
+    let mut shards = BTreeSet::new();
+    let mut spent = 0;
     for job in jobs {
         let segments = job.copy(manifest).segment_count();
         requests[usize::from(shard_of(job.id()))] += segments.div_ceil(PAGE_ENTRIES as u64);

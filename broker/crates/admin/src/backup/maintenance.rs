@@ -23,7 +23,8 @@ pub struct Verified {
 impl Repository {
     /// Describes every backup, oldest first. It reads no shard, and backups with the same topics share their names.
     pub async fn overviews(&self) -> Vec<Result<Overview, ObjectError>> {
-        let (mut overviews, mut last) = (Vec::new(), None);
+        let mut overviews = Vec::new();
+        let mut last = None;
         for id in self.backups.keys() {
             overviews.push(self.overview(id, &mut last).await);
         }
@@ -33,7 +34,9 @@ impl Repository {
     /// `last` is the previous overview, with the id of its catalog.
     async fn overview(&self, id: &str, last: &mut Option<(Option<Uuid>, Overview)>) -> Result<Overview, ObjectError> {
         let head = self.head(id).await?;
-        let (catalog, time_ms, bytes) = (head.root.as_ref().map(|root| root.catalog), head.time_ms, head.bytes());
+        let catalog = head.root.as_ref().map(|root| root.catalog);
+        let time_ms = head.time_ms;
+        let bytes = head.bytes();
         let mut overview = match last {
             Some((known, overview)) if catalog.is_some() && *known == catalog => overview.of_backup(time_ms, bytes),
             _ => self.with_catalog(head).await?.overview(),
@@ -47,7 +50,9 @@ impl Repository {
 
     /// Reads every byte of the backups, and a shared object once.
     pub async fn verify(&self, backups: Vec<String>, parallel: usize, meter: &Meter) -> Verified {
-        let (mut references, mut names, mut problems) = (References::default(), BTreeMap::new(), Vec::new());
+        let mut references = References::default();
+        let mut names = BTreeMap::new();
+        let mut problems = Vec::new();
         let mut last_catalog = None;
         for (number, id) in backups.iter().enumerate() {
             let read = async {
@@ -63,7 +68,8 @@ impl Repository {
             };
             problems.extend(read.await.err().map(|error| format!("backup {id}: {error}")));
         }
-        let (mut segments, mut bytes) = (0, 0);
+        let mut segments = 0;
+        let mut bytes = 0;
         for shard in 0..=u8::MAX {
             let (listings, failures) = references.take(self, shard, parallel).await;
             problems.extend(failures.iter().map(|(number, error)| format!("backup {}: {error}", backups[*number])));
@@ -71,7 +77,8 @@ impl Repository {
                 let failures = listing.expand(self, id).await;
                 (id, listing, failures)
             });
-            let (mut checks, mut failed) = (Vec::new(), Vec::new());
+            let mut checks = Vec::new();
+            let mut failed = Vec::new();
             for (id, listing, failures) in expanded.buffered(parallel).collect::<Vec<_>>().await {
                 failed.extend(failures.into_iter().map(|(number, error)| (id, number, error)));
                 checks

@@ -143,7 +143,8 @@ impl Repository {
         if let Some(segment) = among(&copy.earlier) {
             return Ok(Some(segment));
         }
-        let (mut page, mut segment) = (first_page(&copy.pages), among(&copy.segments));
+        let mut page = first_page(&copy.pages);
+        let mut segment = among(&copy.segments);
         while let Some(next) = page {
             let entries = self.page(partition, &next).await?;
             (page, segment) = (first_page(&entries.pages), among(&entries.segments));

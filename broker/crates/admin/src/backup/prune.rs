@@ -130,7 +130,8 @@ impl Repository {
 
     /// Fails if the newest backup lacks an object, because an older one may then be the last that can be restored.
     async fn check_newest_is_stored(&self, parallel: usize) -> Result<()> {
-        let (newest, mut manifest) = (self.newest()?, self.head(self.newest()?).await?);
+        let newest = self.newest()?;
+        let mut manifest = self.head(self.newest()?).await?;
         let copies = self.take_copies(&mut manifest, parallel).await?;
         let checks = stream::iter(&copies).map(|(id, copy)| self.is_stored(*id, copy)).buffer_unordered(parallel);
         if checks.try_all(std::future::ready).await? {
@@ -144,9 +145,11 @@ impl Repository {
         if let Some(id) = options.released.iter().find(|id| !self.backups.contains_key(*id)) {
             return Err(not_found(format!("there is no backup {id} to release; see `goatq backup list`")));
         }
-        let (protected, mut division) = (self.protected().await?, Division::default());
+        let protected = self.protected().await?;
+        let mut division = Division::default();
         division.plan.objects.extend(options.released.iter().map(|id| self.protection_key(id)));
-        let (mut newer, mut end_ms) = (0, options.now_ms);
+        let mut newer = 0;
+        let mut end_ms = options.now_ms;
         // The topics of the next backup, if a release that protects nothing may have written it.
         let mut next_topics: Option<BTreeSet<Uuid>> = None;
         for id in self.backups.keys().rev() {

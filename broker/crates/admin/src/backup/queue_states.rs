@@ -28,7 +28,8 @@ fn encode(snapshot: &QueueSnapshot) -> Result<String> {
 }
 
 pub(super) fn decode(text: &str) -> Result<QueueSnapshot> {
-    let (compressed, mut bytes) = (BASE64.decode(text).map_err(failed)?, Vec::new());
+    let compressed = BASE64.decode(text).map_err(failed)?;
+    let mut bytes = Vec::new();
     GzDecoder::new(&compressed[..]).take(MAX_BYTES).read_to_end(&mut bytes).map_err(failed)?;
     QueueSnapshot::from_bytes(bytes.into(), 0).map_err(failed)
 }

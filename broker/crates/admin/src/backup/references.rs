@@ -89,7 +89,8 @@ impl References {
         shard: u8,
         parallel: usize,
     ) -> (Listings, Vec<(usize, ObjectError)>) {
-        let (mut listings, mut failures) = (self.inline.remove(&shard).unwrap_or_default(), Vec::new());
+        let mut listings = self.inline.remove(&shard).unwrap_or_default();
+        let mut failures = Vec::new();
         let mut objects = Vec::from_iter(self.shards.remove(&shard).unwrap_or_default());
         objects.sort_by_key(|(_, backup)| *backup);
         let reads = stream::iter(objects).map(async |(id, backup)| (backup, repository.shard(id, 0).await));

@@ -34,7 +34,8 @@ impl StoredLog<'_> {
         let mut cut = Cut::new(point);
         for segment in segments {
             if segment.summary.next_offset > from && cut.must_scan(&segment.transactions) {
-                let (reader, mut offset) = (self.repository.open_segment(id, segment).await?, 0);
+                let reader = self.repository.open_segment(id, segment).await?;
+                let mut offset = 0;
                 while let Some(batches) = read(&reader, &mut offset).await? {
                     batches.iter().for_each(|batch| cut.scan(batch.header()));
                 }

@@ -214,7 +214,8 @@ impl Restorer<'_> {
     }
 
     async fn restore_offsets(&self, ends: &Ends, restored: &mut Restored) -> Result<()> {
-        let (plan, mut groups) = (self.plan, Vec::new());
+        let plan = self.plan;
+        let mut groups = Vec::new();
         if let Some(topic) = plan.offsets_topic() {
             for partition in (0..).take(topic.partitions.len()) {
                 let log = StoredLog { repository: self.repository, topic, partition };

@@ -39,7 +39,8 @@ impl Connector for PlaintextConnector {
     fn connect<'a>(&'a self, broker: Option<&'a Broker>) -> BoxFuture<'a, io::Result<Box<dyn Connection>>> {
         let (host, port) = broker.map_or((&self.bootstrap.0, self.bootstrap.1), |broker| (&broker.host, broker.port));
         Box::pin(async move {
-            let (stream, codec) = (self.transport.connect(host, port).await?, ClientCodec::new(CLIENT_ID));
+            let stream = self.transport.connect(host, port).await?;
+            let codec = ClientCodec::new(CLIENT_ID);
             let client = Client { stream, codec, read_timeout: TIMEOUT, max_response_bytes: MAX_RESPONSE_BYTES };
             Ok(Box::new(client) as Box<dyn Connection>)
         })
@@ -71,7 +72,9 @@ impl BackupCommand {
     /// # Errors
     /// Fails if the cluster or the store is unavailable.
     pub async fn create(&self, topics: &str, full: bool) -> Outcome<Option<i64>> {
-        let (selection, location, meter) = (select(topics)?, CLIENT_ID.to_owned(), Meter::default());
+        let selection = select(topics)?;
+        let location = CLIENT_ID.to_owned();
+        let meter = Meter::default();
         let options = CreateOptions { selection, full, parallel: PARALLEL, location, planted: self.planted };
         let id = self.admin.create_backup(&self.bucket, &options, &meter).await?.backup.id;
         let time_ms = id.parse::<jiff::Timestamp>()?.as_millisecond();

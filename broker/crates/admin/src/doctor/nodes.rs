@@ -63,7 +63,8 @@ pub(super) fn disks(id: i32, dirs: &[DescribeLogDirsResult], configs: &[ConfigEn
         let remedy = "Add space, or move replicas with `goatq cluster move`. Lower retention only for records that nobody needs.";
         if !reserve.leaves_space(space, false) {
             let state = if reserve.leaves_space(space, true) { "disk nearly full" } else { "disk full" };
-            let (free, limit) = (space.available, reserve.on(space));
+            let free = space.available;
+            let limit = reserve.on(space);
             let summary =
                 format!("node {id}: {state}: {path} has {free} bytes free, and produce requests fail below {limit}");
             return Some(Finding::new(Critical, "disks", summary, remedy));

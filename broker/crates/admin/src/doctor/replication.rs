@@ -89,7 +89,10 @@ pub(super) fn racks(cluster: &Cluster, topics: &[Topic]) -> Option<Finding> {
 }
 
 pub(super) fn configs(topics: &[(&Topic, Vec<ConfigEntry>)]) -> Vec<Finding> {
-    let (mut blocked, mut weak, mut strict, mut unclean) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+    let mut blocked = Vec::new();
+    let mut weak = Vec::new();
+    let mut strict = Vec::new();
+    let mut unclean = Vec::new();
     for (topic, configs) in topics {
         let factor = topic.replication_factor();
         let min_isr = min_in_sync(configs, factor).min(factor);

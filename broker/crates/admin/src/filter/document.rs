@@ -182,7 +182,8 @@ fn check_length(text: &str) -> Result<()> {
 }
 
 fn check_size(json: &str) -> Result<()> {
-    let (mut values, mut depth) = (0, 0_usize);
+    let mut values = 0;
+    let mut depth = 0_usize;
     for byte in blank_strings(json, b"\"") {
         match byte {
             b',' => values += 1,

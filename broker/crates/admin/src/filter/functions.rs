@@ -108,7 +108,8 @@ pub(super) fn evaluate(query: &JsonPath, patterns: &Arc<[Pattern]>, root: &Value
 
 fn is_match(text: &ValueType, pattern: &ValueType, is_whole: bool) -> Option<bool> {
     let place = address(text.as_value()?);
-    let (text, source) = (text.as_value()?.as_str()?, pattern.as_value()?.as_str()?);
+    let text = text.as_value()?.as_str()?;
+    let source = pattern.as_value()?.as_str()?;
     EVALUATION.with_borrow_mut(|evaluation| {
         let Evaluation { patterns, steps, hidden } = evaluation.as_mut()?;
         let index = patterns.iter().position(|pattern| pattern.is_whole == is_whole && pattern.source == source)?;

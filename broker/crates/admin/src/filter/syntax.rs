@@ -41,7 +41,8 @@ pub(super) struct Expression {
 
 /// Returns the bytes of `text`, with `_` for those between quotes.
 pub(super) fn blank_strings(text: &str, quotes: &'static [u8]) -> impl Iterator<Item = u8> {
-    let (mut open, mut is_escaped) = (None, false);
+    let mut open = None;
+    let mut is_escaped = false;
     text.bytes().map(move |byte| {
         if open.is_none() {
             open = quotes.contains(&byte).then_some(byte);
@@ -68,7 +69,8 @@ impl Expression {
         outline.char_indices().try_for_each(|(at, character)| survey.step(at, character))?;
         let query = |text: &str| JsonPath::parse(&format!("{PREFIX}{text}]"));
         query(text).map_err(|error| explain(text, &outline, &error))?;
-        let (mut text, mut outline) = (text.to_owned(), outline.clone());
+        let mut text = text.to_owned();
+        let mut outline = outline.clone();
         for at in survey.roots {
             text.replace_range(at..=at, "@");
             outline.replace_range(at..=at, "@");
@@ -109,7 +111,8 @@ impl Expression {
 /// Says where the parser stopped, and names the likely mistake.
 fn explain(text: &str, outline: &str, error: &ParseError) -> String {
     let at = error.position().saturating_sub(PREFIX.len());
-    let (before, rest) = (outline.get(..at).unwrap_or(outline), text.get(at..).unwrap_or_default().trim_start());
+    let before = outline.get(..at).unwrap_or(outline);
+    let rest = text.get(at..).unwrap_or_default().trim_start();
     let term = before.rsplit(['&', '|']).next().unwrap_or_default();
     let starts_with = |words: &[&str]| words.iter().any(|word| rest.to_lowercase().starts_with(word));
     let hint = if error.message().contains("function") || error.message().contains("args") {
@@ -187,7 +190,8 @@ impl Survey<'_> {
             self.fields.extend(FIELDS);
             return Ok(());
         };
-        let (start, after) = (self.outline.len() - rest.len(), &rest[found[0].len()..]);
+        let start = self.outline.len() - rest.len();
+        let after = &rest[found[0].len()..];
         let place = found.get(1).or(found.get(2)).map_or(0..0, |name| start + name.start()..start + name.end());
         let name = &self.text[place.clone()];
         let field = FIELDS.into_iter().find(|field| *field == name).ok_or_else(|| {

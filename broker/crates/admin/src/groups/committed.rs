@@ -39,7 +39,8 @@ impl Admin {
     pub async fn delete_offsets(&self, group: &str, topic: &str) -> Result<()> {
         self.retrying(|| async {
             let listing = single(self.find_groups(&[group.to_owned()]).await?)?;
-            let (coordinator, group_id) = (Target::Broker(listing.coordinator), group.into());
+            let coordinator = Target::Broker(listing.coordinator);
+            let group_id = group.into();
             let indexes = self.topic(topic).await?.indexes();
             if listing.group_type == GroupType::Share {
                 let topics = vec![DeleteShareTopic { topic_name: topic.into() }];

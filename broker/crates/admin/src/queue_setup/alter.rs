@@ -32,7 +32,8 @@ impl QueueChange {
 
     pub fn apply<'a>(&'a self, admin: &'a Admin, operator: &'a dyn Operator) -> LocalBoxFuture<'a, anyhow::Result<()>> {
         Box::pin(async move {
-            let (queue, registers) = (&self.queue, admin.keeps_jobs().await?);
+            let queue = &self.queue;
+            let registers = admin.keeps_jobs().await?;
             let (mut own, mut shared) = configs::split(self.changes(registers));
             if own.is_empty() && shared.is_empty() {
                 return Err(usage("name a setting to change; `goatq queue alter --help` lists them"));

@@ -122,7 +122,8 @@ pub(super) async fn confirm_losses(
     partitions.retain(|row| row.group == queue || topics.contains(&row.topic));
     let mut effects = Vec::new();
     for rows in partitions.chunk_by(|a, b| a.group == b.group) {
-        let (name, depth) = (&rows[0].group, count(rows.iter().map(|row| row.depth).sum::<i64>(), "job"));
+        let name = &rows[0].group;
+        let depth = count(rows.iter().map(|row| row.depth).sum::<i64>(), "job");
         let changes = shared.iter().chain(own.iter().filter(|_| name == queue)).map(|(k, v)| (k.clone(), v.clone()));
         match admin.preview_losses(rows, &changes.collect()).await? {
             Losses { certain: 0, possible } if possible == 0 || !is_direct => {}

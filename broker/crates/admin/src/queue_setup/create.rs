@@ -61,7 +61,9 @@ impl NewQueue {
         operator: &'a dyn Operator,
     ) -> LocalBoxFuture<'a, anyhow::Result<Creation>> {
         Box::pin(async move {
-            let (queue, topic, registers) = (&self.queue, self.topic(), admin.keeps_jobs().await?);
+            let queue = &self.queue;
+            let topic = self.topic();
+            let registers = admin.keeps_jobs().await?;
             let group = configs::if_found(admin.share_group(queue).await)?;
             let stored = configs::overrides(admin, Resource::Group(queue.clone())).await?;
             let topic_configs = configs::if_found(configs::overrides(admin, Resource::Topic(topic.to_owned())).await)?;
@@ -113,7 +115,8 @@ impl NewQueue {
     }
 
     fn report_existing(&self, settings: &GroupQueue) -> anyhow::Result<Creation> {
-        let (queue, topics) = (&self.queue, settings.topics.join(", "));
+        let queue = &self.queue;
+        let topics = settings.topics.join(", ");
         let message = if self.topic.is_some() && !topics.is_empty() && !settings.reads(self.topic()) {
             format!(
                 "queue {queue} already exists on topic {topics}; to add a topic, set {TOPICS} with `goatq queue alter`"

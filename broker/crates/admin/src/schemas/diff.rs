@@ -54,7 +54,9 @@ fn marked(change: Change, lines: &[&str]) -> impl Iterator<Item = Line> {
 
 /// Keeps a longest common subsequence of the lines.
 fn align(old: &[&str], new: &[&str]) -> Vec<Line> {
-    let (mut lines, mut i, mut j) = (Vec::new(), 0, 0);
+    let mut lines = Vec::new();
+    let mut i = 0;
+    let mut j = 0;
     if old.len().saturating_mul(new.len()) <= MAX_TABLE_CELLS {
         let common = common_lengths(old, new);
         while i < old.len() && j < new.len() {

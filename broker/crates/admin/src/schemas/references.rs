@@ -57,7 +57,9 @@ impl Admin {
     /// Returns each text after those that it refers to.
     async fn referenced_texts(&self, references: Vec<Reference>) -> Result<Vec<NamedText>> {
         let mut steps: Vec<_> = references.into_iter().rev().map(Step::Fetch).collect();
-        let (mut texts, mut names, mut bytes) = (Vec::new(), BTreeSet::new(), 0);
+        let mut texts = Vec::new();
+        let mut names = BTreeSet::new();
+        let mut bytes = 0;
         while let Some(step) = steps.pop() {
             match step {
                 Step::Keep(named) => texts.push(named),

@@ -32,7 +32,9 @@ impl Definition {
 /// Works on characters, because parsing would reorder fields and round numbers.
 fn indent_json(json: &str) -> String {
     let new_line = |depth: usize| format!("\n{}", "  ".repeat(depth.min(MAX_INDENT)));
-    let (mut text, mut depth, mut characters) = (String::new(), 0, json.chars().peekable());
+    let mut text = String::new();
+    let mut depth = 0;
+    let mut characters = json.chars().peekable();
     while let Some(character) = characters.next() {
         match character {
             '"' => copy_string(&mut characters, &mut text),

@@ -29,7 +29,8 @@ fn is_portable(resource: &ConfigResource) -> bool {
 }
 
 pub(super) fn export(node: &Node) -> Settings {
-    let (image, validator) = (node.image(), TableValidator::new(node.config.clone()));
+    let image = node.image();
+    let validator = TableValidator::new(node.config.clone());
     let is_exported = |resource: &ConfigResource| is_portable(resource) && !node.mirrors.users.is_inter_node(resource);
     let configs = image.configs.iter().filter(|(resource, _)| is_exported(resource)).map(|(resource, values)| {
         let mut values = values.clone();
@@ -50,7 +51,8 @@ pub(super) fn missing(node: &Node, mut settings: Settings, restored: &BTreeSet<S
     let image = node.image();
     let has_other_topics = image.topics.iter().any(|it| !is_internal(&it.name) && !restored.contains(&*it.name));
     let has_topic = |name: &str| restored.contains(name) || image.topics.by_name(name).is_some();
-    let (mut warnings, mut resources) = (Vec::new(), Vec::new());
+    let mut warnings = Vec::new();
+    let mut resources = Vec::new();
     for (resource, mut values) in settings.configs.into_iter().filter(|(resource, _)| is_portable(resource)) {
         // Backups of release 0.4 and earlier have them.
         values.retain(|key, _| !is_site_key(key));

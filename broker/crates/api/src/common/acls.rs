@@ -122,6 +122,8 @@ pub(crate) fn parse_acl(cx: &RequestContext, new: &AclCreation) -> Result<Acl, W
         let message = "CIDR hosts need format level 2, because older nodes ignore them. Finish the upgrade first.";
         return Err((ErrorCode::UnsupportedVersion, message.into()));
     }
-    let (resource_name, principal, host) = (new.resource_name.clone(), new.principal.clone(), new.host.clone());
+    let resource_name = new.resource_name.clone();
+    let principal = new.principal.clone();
+    let host = new.host.clone();
     Ok(Acl { resource_type, resource_name, pattern_type, principal, host, operation, allows })
 }

@@ -13,7 +13,8 @@ pub(crate) fn distinct<T, K: Ord>(items: Vec<T>, key: impl Fn(&T) -> K) -> impl 
 /// Returns a filter for the entries of a request to which Kafka responds once per occurrence. It passes the first entry
 /// with each key, and the first [`MAX_REPEATS`] of the others.
 pub(crate) fn few_repeats<K: Ord>() -> impl FnMut(K) -> bool {
-    let (mut seen, mut repeats) = (BTreeSet::new(), 0);
+    let mut seen = BTreeSet::new();
+    let mut repeats = 0;
     move |key| {
         let is_new = seen.insert(key);
         repeats += usize::from(!is_new);

@@ -14,7 +14,8 @@ pub(crate) async fn join_bounded<T, F: Future>(
     mut work: impl FnMut(T) -> F,
 ) -> Vec<F::Output> {
     let chunk = if entries <= MAX_CONCURRENT { MAX_CONCURRENT } else { CHUNK };
-    let (mut results, mut items) = (Vec::with_capacity(items.len()), items.into_iter());
+    let mut results = Vec::with_capacity(items.len());
+    let mut items = items.into_iter();
     while items.len() > 0 {
         let joined = join_all(items.by_ref().take(chunk).map(&mut work));
         results.extend(joined.await);

@@ -65,7 +65,9 @@ impl RequestContext {
     }
 
     fn metered<T>(&self, work: impl FnOnce() -> T) -> T {
-        let (started, result, now) = (self.node.clock.monotonic(), work(), self.node.clock.monotonic());
+        let started = self.node.clock.monotonic();
+        let result = work();
+        let now = self.node.clock.monotonic();
         let nanos = u64::try_from(now.saturating_sub(started).as_nanos()).unwrap_or(u64::MAX);
         self.node.quotas.record(RequestTime, self.quota_client(), nanos, now);
         result

@@ -62,7 +62,8 @@ pub(crate) async fn alter(cx: &RequestContext, hmac: &[u8], period_ms: i64, is_r
         Ok(_) => period_ms,
         Err(error) => return (error.code(), 0),
     };
-    let (principal, now_ms) = (cx.connection.login.principal().into(), cx.node.clock.wall_ms());
+    let principal = cx.connection.login.principal().into();
+    let now_ms = cx.node.clock.wall_ms();
     let command = AlterToken { fingerprint: fingerprint(hmac), principal, now_ms, period_ms, is_renewal };
     match submit_token(cx, command).await {
         Ok((token_id, expiry_ms)) => {

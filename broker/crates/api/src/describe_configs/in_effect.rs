@@ -45,7 +45,8 @@ pub(super) fn apply(entries: &mut [Described], live: &LiveConfig, image: &Metada
 }
 
 fn of_node(live: &LiveConfig, config: &BrokerConfig) -> Values {
-    let (network, quorum) = (&config.network, &config.quorum);
+    let network = &config.network;
+    let quorum = &config.quorum;
     let mut values = vec![
         ("broker.id", config.identity.node_id.to_string()),
         ("max.connections", network.max_connections.to_string()),

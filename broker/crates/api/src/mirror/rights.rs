@@ -96,7 +96,8 @@ fn check_topics(
     only: Option<&str>,
     (operation, action): (AclOperation, &str),
 ) -> Result<(), MirrorError> {
-    let (image, only) = (cx.node.image(), only.map(pattern).transpose()?);
+    let image = cx.node.image();
+    let only = only.map(pattern).transpose()?;
     let mirrors = image.topics.mirrors();
     let topics = mirrors.by_name(name).into_iter().flat_map(|mirror| mirrors.read_only_topics_of(mirror.id));
     let mut topics = topics.filter(|topic| only.as_ref().is_none_or(|only| only.matches(&topic.name)));

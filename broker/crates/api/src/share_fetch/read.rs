@@ -109,7 +109,8 @@ impl Reader<'_> {
             return failed.collect();
         }
         let deadline = Instant::now() + self.params.max_wait;
-        let (lookahead_deadline, mut ends) = (deadline.min(Instant::now() + queues::LOOKAHEAD_WAIT), None);
+        let lookahead_deadline = deadline.min(Instant::now() + queues::LOOKAHEAD_WAIT);
+        let mut ends = None;
         let mut is_first = self.params.opens_session;
         loop {
             let opened = self.open(&partitions).await;
@@ -237,7 +238,8 @@ impl Reader<'_> {
     /// Returns the partitions with records to read, and the errors of those that failed.
     fn poll_partitions<'a>(&self, opened: &'a Opened, room: usize) -> (Vec<Candidate<'a>>, Vec<PartitionResult>) {
         let mut planner = Planner::new(self.params.max_bytes, self.cx.node.fetch.max_bytes.min(room));
-        let (mut candidates, mut found) = (Vec::new(), Vec::new());
+        let mut candidates = Vec::new();
+        let mut found = Vec::new();
         for ((topic, index), opened) in opened {
             let mut fail =
                 |error| found.push(PartitionResult { topic: *topic, partition: *index, outcome: Err(error) });
@@ -279,12 +281,14 @@ impl Reader<'_> {
         if candidates.iter().all(|candidate| candidate.slice.max_len() == 0) {
             return Vec::new();
         }
-        let (mut found, mut remaining) = (Vec::new(), self.params.max_records);
+        let mut found = Vec::new();
+        let mut remaining = self.params.max_records;
         for open_partition in candidates {
             if remaining <= 0 || !memory.try_reserve(open_partition.read_bytes(memory)) {
                 break;
             }
-            let (topic, partition) = (open_partition.partition.topic_id(), open_partition.partition.index());
+            let topic = open_partition.partition.topic_id();
+            let partition = open_partition.partition.index();
             let outcome = self.acquire_partition(open_partition, remaining, memory).await;
             if outcome.as_ref().is_ok_and(|(_, acquired)| acquired.is_empty()) {
                 continue;

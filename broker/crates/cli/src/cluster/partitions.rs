@@ -132,7 +132,8 @@ pub(crate) async fn wait_for_moves(admin: &Admin, topic: &str, partitions: &[i32
 }
 
 pub(super) async fn elect_leaders(admin: &Admin, args: &ClientArgs) -> anyhow::Result<ExitCode> {
-    let (topics, mut partitions) = (admin.topics(None).await?, Vec::new());
+    let topics = admin.topics(None).await?;
+    let mut partitions = Vec::new();
     for topic in &topics {
         let misplaced = topic.partitions.iter().filter(|it| it.leader.as_ref() != it.replicas.first());
         partitions.extend(misplaced.map(|partition| (topic.name.as_str(), partition.partition)));

@@ -76,7 +76,8 @@ pub(super) async fn balance(admin: &Admin, args: &ClientArgs, dry_run: bool) -> 
 
 /// Elects the preferred leaders that are in sync. A plan evens out only those, and after a restart others lead.
 async fn restore_leaders(admin: &Admin, args: &ClientArgs, dry_run: bool) -> anyhow::Result<()> {
-    let (topics, mut misplaced) = (admin.topics(None).await?, Vec::new());
+    let topics = admin.topics(None).await?;
+    let mut misplaced = Vec::new();
     for topic in &topics {
         for it in &topic.partitions {
             if it.replicas.first().is_some_and(|first| it.leader != Some(*first) && it.isr.contains(first)) {
@@ -101,7 +102,8 @@ async fn restore_leaders(admin: &Admin, args: &ClientArgs, dry_run: bool) -> any
 
 impl Drain {
     pub(super) async fn run(&self, admin: &Admin) -> anyhow::Result<ExitCode> {
-        let (args, ids) = (&self.args, self.brokers.resolve(admin).await?);
+        let args = &self.args;
+        let ids = self.brokers.resolve(admin).await?;
         if ids.is_empty() {
             args.note("no broker matches");
             return print_json(args, &Explained::default());
@@ -145,8 +147,11 @@ async fn rebalance_until_done(
     goals: Goals,
     draining: &[i32],
 ) -> anyhow::Result<Explained> {
-    let (mut changes, mut stale_plans, mut progress) = (Vec::new(), 0, Progress::new());
-    let (racks, mut all_reasons) = (admin.leader_racks().await?, Vec::new());
+    let mut changes = Vec::new();
+    let mut stale_plans = 0;
+    let mut progress = Progress::new();
+    let racks = admin.leader_racks().await?;
+    let mut all_reasons = Vec::new();
     loop {
         let load = admin.load(draining).await?;
         let safeguards = admin.safeguards(&load).await?;
@@ -191,7 +196,9 @@ fn print_plan(args: &ClientArgs, explained: &Explained) -> anyhow::Result<ExitCo
     print_stuck(args, plan, &explained.holds);
     let moved = plan.changes.iter().filter(|change| !change.is_order());
     let mib = moved.clone().map(|change| change.bytes).sum::<u64>() >> 20;
-    let (changes, moves, stuck) = (plan.changes.len(), moved.count(), plan.stuck.len());
+    let changes = plan.changes.len();
+    let moves = moved.count();
+    let stuck = plan.stuck.len();
     args.note(format!("{changes} partitions would change, {moves} of them would move ({mib} MiB), {stuck} would stay"));
     print_json(args, explained)
 }

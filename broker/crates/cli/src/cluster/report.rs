@@ -117,8 +117,10 @@ impl Report {
             for partition in &topic.partitions {
                 self.partitions += 1;
                 let leader = partition.leader.unwrap_or(-1);
-                let (replicas, in_sync) = (&partition.replicas, &partition.isr);
-                let (leaderless, is_under_replicated) = (leader < 0, in_sync.len() < replicas.len());
+                let replicas = &partition.replicas;
+                let in_sync = &partition.isr;
+                let leaderless = leader < 0;
+                let is_under_replicated = in_sync.len() < replicas.len();
                 self.leaderless += usize::from(leaderless);
                 self.under_replicated += usize::from(is_under_replicated);
                 self.not_preferred += usize::from(!leaderless && replicas.first() != Some(&leader));
@@ -183,7 +185,8 @@ impl fmt::Display for Report {
             0.. => writeln!(f, "quorum: node {leader} leads in epoch {epoch}, nodes {} vote", list(voters))?,
             _ => writeln!(f, "quorum: no leader")?,
         }
-        let (partitions, topics) = (self.partitions, self.topics);
+        let partitions = self.partitions;
+        let topics = self.topics;
         writeln!(
             f,
             "{topics} topics, {partitions} partitions: {} without leader, {} under-replicated, {} not led by \
@@ -204,10 +207,14 @@ impl fmt::Display for Report {
                 Some(false) => "up",
                 None => "-",
             };
-            let (address, rack) = (node.address.as_deref().unwrap_or("-"), node.rack.as_deref().unwrap_or("-"));
+            let address = node.address.as_deref().unwrap_or("-");
+            let rack = node.rack.as_deref().unwrap_or("-");
             let (quorum, lag) =
                 (node.quorum.unwrap_or("-"), node.metadata_lag.map_or("?".to_owned(), |lag| lag.to_string()));
-            let (id, leads, replicas, in_sync) = (node.id, node.leads, node.replicas, node.in_sync);
+            let id = node.id;
+            let leads = node.leads;
+            let replicas = node.replicas;
+            let in_sync = node.in_sync;
             writeln!(
                 f,
                 "{id:>6}  {address:<width$}  {rack:<10}  {state:<6}  {leads:>7}  {replicas:>8}  {in_sync:>7}  {quorum:<8}  {lag:>5}"
@@ -218,7 +225,8 @@ impl fmt::Display for Report {
                 writeln!(f, "\nPartitions that need attention:")?;
             }
             let leader = if row.leader < 0 { "none".to_owned() } else { row.leader.to_string() };
-            let (replicas, in_sync) = (list(&row.replicas), list(&row.in_sync));
+            let replicas = list(&row.replicas);
+            let in_sync = list(&row.in_sync);
             write!(f, "  {}-{}  leader {leader}  replicas {replicas}  in sync {in_sync}", row.topic, row.partition)?;
             if !row.adding.is_empty() || !row.removing.is_empty() {
                 write!(f, "  reassigning: adding {} removing {}", list(&row.adding), list(&row.removing))?;

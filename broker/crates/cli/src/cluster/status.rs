@@ -20,7 +20,8 @@ const INDENT: usize = 10;
 pub(super) async fn run(admin: &Admin, args: &ClientArgs) -> anyhow::Result<ExitCode> {
     let survey = admin.survey().await?;
     let (problems, moving, topics) = tokio::join!(problems(admin, &survey), admin.reassignments(), admin.topics(None));
-    let (cluster, quorum) = (survey.cluster, survey.quorum?);
+    let cluster = survey.cluster;
+    let quorum = survey.quorum?;
     let responses = StatusResponses { cluster: &cluster, topics: &topics?, quorum: &quorum, reassignments: &moving? };
     let report = Report::from_responses(&responses, problems);
     args.print(&report, || report.to_string())?;
@@ -53,7 +54,8 @@ pub(super) fn format_findings(findings: &[Finding], notes: &[String]) -> String 
     let mut text = String::new();
     for Finding { severity, check, summary, remedy } in findings {
         let severity = format!("{severity:?}").to_uppercase();
-        let (summary, remedy) = (wrap(&format!("{check}: {summary}"), INDENT), wrap(remedy, INDENT));
+        let summary = wrap(&format!("{check}: {summary}"), INDENT);
+        let remedy = wrap(remedy, INDENT);
         text += &format!("{severity:INDENT$}{summary}\n{:INDENT$}{remedy}\n\n", "");
     }
     notes.iter().fold(text, |text, note| text + &wrap(note, 0) + "\n")

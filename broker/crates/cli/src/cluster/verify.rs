@@ -164,7 +164,8 @@ async fn verify(admin: &Admin, brokers: &[i32], mut request: ScrubRequest) -> an
 }
 
 fn report(args: &ClientArgs, statuses: &Statuses, topics: &[Topic]) -> anyhow::Result<ExitCode> {
-    let (findings, notes) = (integrity::findings(statuses), integrity::notes(statuses, topics));
+    let findings = integrity::findings(statuses);
+    let notes = integrity::notes(statuses, topics);
     let RunProgress { checked_replicas, checked_bytes, repaired, .. } = total(runs(statuses));
     let (status, verdict, code) = match findings.first().map(|worst| worst.severity) {
         None => ("intact", "Everything is intact.", ExitCode::SUCCESS),
@@ -228,9 +229,11 @@ impl SkipLost {
 
     pub(super) async fn run(&self, admin: &Admin) -> anyhow::Result<ExitCode> {
         let Self { partition: PartitionName { topic, index }, offsets, args } = self;
-        let (brokers, status) = (self.partition.replicas(admin).await?, self.partition.request(Operation::Status));
+        let brokers = self.partition.replicas(admin).await?;
+        let status = self.partition.request(Operation::Status);
         let mut statuses = permitted(admin.scrub_each(&brokers, &status).await)?;
-        let (mut reachable, mut unreachable) = (Vec::new(), Vec::new());
+        let mut reachable = Vec::new();
+        let mut unreachable = Vec::new();
         for (id, status) in &statuses {
             if let Err(error) = status {
                 eprintln!("Warning: broker {id} may have a good copy, but cannot be asked: {error}");

@@ -57,7 +57,9 @@ impl Spool {
             return true;
         }
         let writing = self.writing.clone().lock_owned().await;
-        let (start, buffer, progress) = (self.flushed_bytes, std::mem::take(&mut self.buffer), self.progress.clone());
+        let start = self.flushed_bytes;
+        let buffer = std::mem::take(&mut self.buffer);
+        let progress = self.progress.clone();
         let ends = self.ends[self.records_within(start)..].iter().map(|end| end - start).collect::<Vec<_>>();
         self.flushed_bytes += buffer.len();
         let write = move || {
@@ -81,7 +83,8 @@ impl Spool {
     /// After a signal, gives the reader a moment to take the batch, and then drops the records that wait. Ends once no
     /// record is half written.
     pub(crate) fn stopped<'a>(&self, stop: &'a CancellationToken) -> impl Future<Output = ()> + use<'a> {
-        let (progress, writing) = (self.progress.clone(), self.writing.clone());
+        let progress = self.progress.clone();
+        let writing = self.writing.clone();
         async move {
             stop.cancelled().await;
             sleep(GRACE).await;
@@ -102,7 +105,8 @@ impl Spool {
 
 /// Writes chunks of whole records. Returns false unless it has written all.
 fn write_records(buffer: &[u8], mut ends: &[usize], progress: &Progress) -> bool {
-    let (stdout, mut start) = (io::stdout(), 0);
+    let stdout = io::stdout();
+    let mut start = 0;
     while !ends.is_empty() {
         let is_full = poll(&mut [PollFd::new(&stdout, PollFlags::OUT)], Some(&POLL_INTERVAL)) == Ok(0);
         if progress.is_interrupted.load(Ordering::Relaxed) {

@@ -27,7 +27,8 @@ pub struct Alter {
 impl Alter {
     pub(super) async fn run(&self, admin: &Admin, args: &ClientArgs) -> anyhow::Result<ExitCode> {
         args.check_target()?;
-        let (queue, mut settings) = (&self.queue, self.settings.changes(admin.keeps_jobs().await?));
+        let queue = &self.queue;
+        let mut settings = self.settings.changes(admin.keeps_jobs().await?);
         settings.extend(self.delete_config.iter().map(|key| (key.clone(), None)));
         QueueChange { queue: queue.clone(), topic: self.topic.clone(), settings }.apply(admin, args).await?;
         finish(args, queue, "updated", &format!("Updated queue {queue}."))

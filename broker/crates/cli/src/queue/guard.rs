@@ -78,7 +78,9 @@ pub fn run() -> anyhow::Result<ExitCode> {
         drop(signal(kind)?);
     }
     println!();
-    let (stdin, mut groups, mut id) = (io::stdin(), Vec::new(), [0; 4]);
+    let stdin = io::stdin();
+    let mut groups = Vec::new();
+    let mut id = [0; 4];
     loop {
         let polled = poll(&mut [PollFd::new(&stdin, PollFlags::IN)], Some(&CHECK_INTERVAL));
         groups.retain(|leader| test_kill_process_group(*leader).is_ok());

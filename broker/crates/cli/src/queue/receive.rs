@@ -157,7 +157,8 @@ pub(super) async fn next_jobs(
 
 impl Receive {
     pub(super) async fn run(&self, admin: &Admin, args: &ClientArgs) -> anyhow::Result<ExitCode> {
-        let (topics, stop) = (topics_of(admin, &self.queue).await?, signals::graceful()?);
+        let topics = topics_of(admin, &self.queue).await?;
+        let stop = signals::graceful()?;
         let received =
             admin.with_worker(&self.queue, &topics, async |worker| self.receive(worker, args, &stop).await).await?;
         if received == 0 {
@@ -177,7 +178,8 @@ impl Receive {
             Outcome::Release => Acknowledgement::Release,
             Outcome::Reject => Acknowledgement::Reject,
         };
-        let (mut received, mut held) = (0, Vec::new());
+        let mut received = 0;
+        let mut held = Vec::new();
         let mut release_at = None;
         let mut marks = Marks::new(args.json);
         while received < self.count {
@@ -217,7 +219,9 @@ impl Receive {
 /// Writes the spool's jobs, and renews the locks while the reader is slow. Returns how many are done.
 async fn print(worker: &mut Worker<'_>, spool: &mut Spool, locked: [&[Job]; 2], stop: &CancellationToken) -> usize {
     let is_whole = {
-        let (mut stopped, mut flush, mut renews) = (pin!(spool.stopped(stop)), pin!(spool.flush()), true);
+        let mut stopped = pin!(spool.stopped(stop));
+        let mut flush = pin!(spool.flush());
+        let mut renews = true;
         loop {
             tokio::select! {
                 biased;

@@ -74,7 +74,9 @@ impl Redrive {
     }
 
     async fn send(&self, admin: &Admin) -> anyhow::Result<Totals> {
-        let (filter, key, topic) = (self.filter.join(","), self.key.clone(), self.topic.clone());
+        let filter = self.filter.join(",");
+        let key = self.key.clone();
+        let topic = self.topic.clone();
         let selection = Selection { filter, key, topic, since_ms: self.since };
         let mut redrive = admin.redrive(&self.queue, self.from.as_deref(), &selection, self.dry_run).await?;
         redrive.warn = Some(warn);
@@ -83,10 +85,12 @@ impl Redrive {
         }
         // A signal takes effect between steps, when the position is saved.
         let stop = signals::graceful()?;
-        let (clock, mut progress) = (SystemClock::new(), Progress::new());
+        let clock = SystemClock::new();
+        let mut progress = Progress::new();
         let rate = self.rate.filter(|_| !self.dry_run).unwrap_or(u64::MAX);
         loop {
-            let (started, before) = (Instant::now(), redrive.totals.sent);
+            let started = Instant::now();
+            let before = redrive.totals.sent;
             let limit = (self.max_records.unwrap_or(u64::MAX) - before).min(rate.div_ceil(STEPS_PER_SECOND));
             let stopped = || format!("the redrive stopped after {}", count(before, "record"));
             if limit == 0 || !redrive.step(limit, clock.wall_ms()).await.with_context(stopped)? {

@@ -90,7 +90,9 @@ impl Delete {
         topics: BTreeSet<String>,
         is_from_sqs: bool,
     ) -> anyhow::Result<(Vec<String>, Vec<String>)> {
-        let (mut others, mut deleted, mut kept) = (admin.groups(None).await?, Vec::new(), Vec::new());
+        let mut others = admin.groups(None).await?;
+        let mut deleted = Vec::new();
+        let mut kept = Vec::new();
         others.retain(|group| group.listing.name != self.queue);
         let shared: BTreeSet<_> = others.iter().flat_map(Group::topics).collect();
         let knows_readers = admin.may_list_all_groups().await? && others.iter().all(|group| group.error.is_none());

@@ -200,7 +200,8 @@ impl Work {
 
     /// Starts the command in a process group of its own, so that Ctrl-C lets it finish.
     fn start(&self, job: &Job, input: File, guard: &Guard) -> anyhow::Result<(Pid, Exit)> {
-        let (program, record) = (&self.command[0], &job.record);
+        let program = &self.command[0];
+        let record = &job.record;
         let mut command = Command::new(program);
         command.args(&self.command[1..]);
         command.env("GOATQ_JOB_QUEUE", &self.queue).env("GOATQ_JOB_TOPIC", &job.topic);
@@ -313,7 +314,8 @@ impl Run<'_> {
         self.guard.forget(group);
         // Standard output belongs to the command.
         if self.args.json {
-            let (partition, offset) = (job.record.partition, job.record.offset);
+            let partition = job.record.partition;
+            let offset = job.record.offset;
             let value = job.record.value.as_deref().unwrap_or_default();
             report(json!({
                 "topic": job.topic, "partition": partition, "offset": offset, "delivery_count": job.deliveries,

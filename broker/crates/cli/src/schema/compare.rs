@@ -32,7 +32,8 @@ pub struct Check {
 
 impl Check {
     pub(super) async fn run(&self, admin: &Admin, args: &ClientArgs) -> anyhow::Result<ExitCode> {
-        let (subject, definition) = (&self.subject, self.source.read(&self.file)?);
+        let subject = &self.subject;
+        let definition = self.source.read(&self.file)?;
         let verdict = admin.check_schema(subject, self.version, &definition, self.source.normalize).await?;
         if !verdict.is_compatible {
             let reasons: String = verdict.reasons.iter().map(|reason| format!("- {}\n", wrap(reason, 2))).collect();
@@ -134,7 +135,8 @@ impl Diff {
 }
 
 fn text(old: &Side, new: &Side, hunks: &[Vec<Line>]) -> String {
-    let (old, new) = (escape(&old.label), escape(&new.label));
+    let old = escape(&old.label);
+    let new = escape(&new.label);
     if hunks.is_empty() {
         return format!("No differences between {old} and {new}.");
     }

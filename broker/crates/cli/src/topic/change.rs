@@ -105,7 +105,8 @@ impl Create {
         loop {
             let error = match admin.create_topic(&topic).await {
                 Ok(created) => {
-                    let (partitions, factor) = (count(created.partitions, "partition"), created.replication_factor);
+                    let partitions = count(created.partitions, "partition");
+                    let factor = created.replication_factor;
                     return Ok((
                         "created",
                         format!("Created topic {name} with {partitions} and replication factor {factor}."),
@@ -132,7 +133,8 @@ impl Create {
         if total > existing {
             admin.add_partitions(name, total).await?;
         }
-        let (partitions, factor) = (count(total, "partition"), current.replication_factor());
+        let partitions = count(total, "partition");
+        let factor = current.replication_factor();
         Ok(("updated", format!("Updated topic {name}, which has {partitions} and replication factor {factor}.")))
     }
 }

@@ -154,10 +154,14 @@ impl Consume {
         printer: &mut Printer<'_>,
         stop: &CancellationToken,
     ) -> anyhow::Result<()> {
-        let (limit, mut printed, mut last_record) = (self.count.unwrap_or(usize::MAX), 0, Instant::now());
+        let limit = self.count.unwrap_or(usize::MAX);
+        let mut printed = 0;
+        let mut last_record = Instant::now();
         let mut last_match = last_record;
         while printed < limit && !sources.is_finished() && !stop.is_cancelled() {
-            let (topics, began, mut is_idle) = (sources.next_round().await?, Instant::now(), true);
+            let topics = sources.next_round().await?;
+            let began = Instant::now();
+            let mut is_idle = true;
             let printed_before = printed;
             // An idle topic must not delay the others, so only a single topic waits at the broker.
             let wait = if topics.len() == 1 && !sources.stops_at_end() { FETCH_WAIT } else { Duration::ZERO };
@@ -216,7 +220,8 @@ impl Printer<'_> {
     ) -> anyhow::Result<Option<usize>> {
         self.spool.begin_batch();
         let printed = async {
-            let (mut stopped, mut print) = (pin!(self.spool.stopped(stop)), pin!(self.print(topic, records, wanted)));
+            let mut stopped = pin!(self.spool.stopped(stop));
+            let mut print = pin!(self.print(topic, records, wanted));
             loop {
                 tokio::select! {
                     biased;
@@ -250,7 +255,8 @@ impl Printer<'_> {
         }
         let new = || Decoding::new(self.admin, topic, decode.as_deref(), types.get(), prints_keys);
         let decoding = self.decodings.entry(topic.to_owned()).or_insert_with(new);
-        let (spool, terminal) = (&mut self.spool, io::stdout().is_terminal());
+        let spool = &mut self.spool;
+        let terminal = io::stdout().is_terminal();
         decoding.forget_failures();
         self.matching.forget_failures(topic);
         self.selected.clear();

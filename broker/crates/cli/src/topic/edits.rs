@@ -41,7 +41,9 @@ impl<'a> EditCheck<'a> {
         if fields.is_empty() {
             return Ok(());
         }
-        let (key, value, headers) = (new.key.clone(), new.value.clone(), new.headers.clone());
+        let key = new.key.clone();
+        let value = new.value.clone();
+        let headers = new.headers.clone();
         let record = ConsumedRecord { partition: 0, offset: 0, timestamp: 0, key, value, headers, transaction: None };
         for part in [Part::Key, Part::Value] {
             self.apply_text(new, part, fields)?;

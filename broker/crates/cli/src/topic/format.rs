@@ -25,7 +25,8 @@ enum Piece {
 
 impl Format {
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
-        let (mut characters, mut pieces) = (text.chars(), Vec::new());
+        let mut characters = text.chars();
+        let mut pieces = Vec::new();
         while let Some(character) = characters.next() {
             let escaped = matches!(character, '%' | '\\').then(|| characters.next()).flatten();
             pieces.push(match (character, escaped) {

@@ -135,7 +135,8 @@ impl Input {
         let encoded = [key.is_on().then_some(Part::Key), value.is_on().then_some(Part::Value)];
         let edits = EditCheck::new(admin, topic, encoded.into_iter().flatten().collect(), self.schemas.types.get());
         let mut encodings = Encodings { key, value, edits };
-        let (mut producer, mut total) = (admin.producer(topic, auto_create).await?, 0);
+        let mut producer = admin.producer(topic, auto_create).await?;
+        let mut total = 0;
         producer.compression = self.compression;
         let values = self.value.iter().cloned().map(Bytes::from).chain(whole).collect();
         let sent = self.send_input(&mut producer, values, &mut encodings, args, &mut total).await;
@@ -159,7 +160,8 @@ impl Input {
         if typed {
             eprintln!("Type one record per line, and Ctrl-D to finish.");
         }
-        let (mut input, mut progress) = (Lines::new(io::stdin()), Progress::new());
+        let mut input = Lines::new(io::stdin());
+        let mut progress = Progress::new();
         if reads_input
             && !self.raw
             && !typed
@@ -195,7 +197,8 @@ impl Input {
 
     /// Converts the lines up to the first invalid one.
     async fn chunk(&self, lines: &[Bytes], first_number: usize, encodings: &mut Encodings<'_>) -> Chunk {
-        let (mut chunk, now) = (Chunk::default(), SystemClock::new().wall_ms());
+        let mut chunk = Chunk::default();
+        let now = SystemClock::new().wall_ms();
         // A blank line is no JSON value and no number. An empty `--value` must still fit its type.
         let needs_text = encodings.value.is_on() || self.value.is_empty() && encodings.value.refuses_empty_text();
         let skips_blank_lines = self.from_json || needs_text && !self.tombstone;

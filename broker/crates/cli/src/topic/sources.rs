@@ -221,7 +221,8 @@ impl<'a> Sources<'a> {
         if self.assignment == membership.assignment {
             return Ok(());
         }
-        let (committed, mut earlier) = (membership.committed(self.admin).await?, std::mem::take(&mut self.open));
+        let committed = membership.committed(self.admin).await?;
+        let mut earlier = std::mem::take(&mut self.open);
         self.assignment.clear();
         for topic in &self.topics {
             let Some((id, assigned)) = topic.id.parse().ok().and_then(|id| membership.assignment.get_key_value(&id))

@@ -160,7 +160,8 @@ impl Applier {
     /// `local` is the image that the node loaded from its own disk.
     pub async fn start(&self, local: Arc<MetadataImage>, image: Arc<MetadataImage>) {
         if self.parts.is_broker {
-            let (parts, first) = (self.parts.clone(), image.clone());
+            let parts = self.parts.clone();
+            let first = image.clone();
             self.parts.offload.run(move || parts.reconciler.adopt(Transition { before: &local, after: &first })).await;
         }
         self.advance(image).await;
@@ -305,7 +306,9 @@ impl Parts {
     fn wait_or_defer(&self, partition: &Partition) -> bool {
         let is_unlocked = partition.wait_unlocked();
         if !is_unlocked {
-            let (topic, id, index) = (partition.topic().into(), partition.topic_id(), partition.index());
+            let topic = partition.topic().into();
+            let id = partition.topic_id();
+            let index = partition.index();
             self.pending_open.lock().insert(PartitionKey { topic, id, index });
         }
         is_unlocked

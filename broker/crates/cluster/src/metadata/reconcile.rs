@@ -216,7 +216,9 @@ impl Reconciler {
     /// There is such a log, but the disk refused to restore it. No empty log may take its place.
     pub(super) fn restore(&self, key: &PartitionKey, restorable: &Restorable) -> std::io::Result<Option<usize>> {
         let Some(copies) = restorable.get(&(key.id, key.index)) else { return Ok(None) };
-        let (topic, partition, dirs) = (&*key.topic, key.index, self.directories.open());
+        let topic = &*key.topic;
+        let partition = key.index;
+        let dirs = self.directories.open();
         let [(at, folder)] = &copies[..] else {
             tracing::warn!(
                 topic,
@@ -293,7 +295,8 @@ impl Reconciler {
     }
 
     fn quarantine_folder(&self, dir: &LogDir, folder: &LogFolder, displaced: bool, reason: &str) {
-        let (from, unique) = (folder.path.display(), self.entropy.lock().uuid());
+        let from = folder.path.display();
+        let unique = self.entropy.lock().uuid();
         match dir.quarantine(folder, displaced, unique, self.clock.wall_ms()) {
             Ok(to) => tracing::warn!(%from, to = %to.display(), reason, "quarantined a log. {REMEDY}"),
             Err(error) => tracing::error!(%from, reason, %error, "failed to quarantine a log; the next start retries"),

@@ -95,7 +95,9 @@ pub(crate) fn decode_request(mut frame: Bytes) -> Result<Request, FrameFault> {
     if frame.len() < HEADER {
         return Err(FrameFault::Short);
     }
-    let (key, version, correlation_id) = (frame.get_i16(), frame.get_i16(), frame.get_i32());
+    let key = frame.get_i16();
+    let version = frame.get_i16();
+    let correlation_id = frame.get_i32();
     let client_id = usize::try_from(frame.get_i16()).unwrap_or(0);
     if frame.len() < client_id {
         return Err(FrameFault::Short);
@@ -149,7 +151,8 @@ pub(crate) fn next_response(received: &mut BytesMut) -> Result<Option<Response>,
     }
     received.advance(4);
     let mut frame = received.split_to(size).freeze();
-    let (correlation_id, status) = (frame.get_i32(), frame.get_i8());
+    let correlation_id = frame.get_i32();
+    let status = frame.get_i8();
     let response = match status {
         0 => Ok(frame),
         _ => Err(String::from_utf8_lossy(&frame).into_owned()),

@@ -68,7 +68,8 @@ pub(crate) fn check(
 ) -> Result<(), IdentityError> {
     let node = other.node_id;
     if other.cluster_id != own.cluster_id {
-        let (given, expected) = (other.cluster_id.clone(), own.cluster_id.clone());
+        let given = other.cluster_id.clone();
+        let expected = own.cluster_id.clone();
         return Err(IdentityError::Cluster { node, given, expected });
     }
     if let Some(expected) = expected_id

@@ -57,7 +57,8 @@ impl PeerService {
         listeners: BTreeSet<String>,
         clients: Ready,
     ) -> Self {
-        let (shared, handler) = (peers.shared(), RequestHandler::new(controller.clone()));
+        let shared = peers.shared();
+        let handler = RequestHandler::new(controller.clone());
         let quorum =
             Quorum { shared, access, controller, handler, refusals: Mutex::default(), started: Instant::now() };
         Self { quorum: Arc::new(quorum), listeners, clients }
@@ -105,7 +106,8 @@ impl Service for PeerService {
         {
             return started;
         }
-        let (mut clients, connection) = (self.clients.clone(), connection.clone());
+        let mut clients = self.clients.clone();
+        let connection = connection.clone();
         let later = async move {
             let Ok(clients) = clients.wait_for(Option::is_some).await.map(|clients| clients.clone()) else {
                 return Outcome::Close(CloseReason::Shutdown);
@@ -224,7 +226,8 @@ impl Quorum {
         let is_plaintext = self.access.open_listeners.contains(&connection.listener);
         let guard = || MailboxGuard { shared: self.shared.clone(), node, connection: connection.id, is_plaintext };
         connection.extensions().keep(guard);
-        let (quorum, listener) = (self.clone(), connection.listener.clone());
+        let quorum = self.clone();
+        let listener = connection.listener.clone();
         let response = async move {
             let response = match mailbox.exchange(poll).await {
                 Some((key, request)) => PollResponse { key: key.id(), request, ..PollResponse::default() },
@@ -239,7 +242,8 @@ impl Quorum {
         let leader_id = self.controller.status().leader?;
         let (leader, _) = self.controller.member(leader_id)?;
         let endpoint = leader.endpoints.into_iter().find(|endpoint| endpoint.listener == listener)?;
-        let (leader_host, leader_port) = (endpoint.host, endpoint.port.into());
+        let leader_host = endpoint.host;
+        let leader_port = endpoint.port.into();
         Some(PollResponse { leader_id, leader_host, leader_port, ..PollResponse::default() })
     }
 }

@@ -230,7 +230,8 @@ impl Inner {
 
 impl QuorumTransport for Peers {
     fn send(&self, target: u64, node: &QuorumNode, request: QuorumRequest, deadline: Duration) -> QuorumReply {
-        let (inner, node) = (self.inner.clone(), node.clone());
+        let inner = self.inner.clone();
+        let node = node.clone();
         Box::pin(async move {
             let response = inner.send(target, &node, request, deadline).await;
             response.map_err(|RequestError { reason, sent }| TransportError { target, reason, sent })

@@ -178,7 +178,8 @@ impl Mover {
     async fn execute(self: Arc<Self>, name: ReplicaName, to: usize) -> (ReplicaName, Option<usize>) {
         let moved = self.clone().attempt(&name, to).await;
         self.directories.unregister_future_log(&name);
-        let (topic, partition) = (&*name.0, name.1);
+        let topic = &*name.0;
+        let partition = name.1;
         match moved {
             Ok(true) => tracing::info!(topic, partition, "moved replica to another log directory"),
             Ok(false) => tracing::info!(topic, partition, "replica move between log directories was cancelled"),
@@ -203,7 +204,9 @@ impl Mover {
             return Err(MoveError::Failed);
         }
         let log = partition.log();
-        let (destination, bytes, replica) = (dir.clone(), log.size(), name.clone());
+        let destination = dir.clone();
+        let bytes = log.size();
+        let replica = name.clone();
         let has_space = move || {
             // Clean up after an attempt that a restart interrupted.
             destination.remove_futures(&replica.0, replica.1)?;
@@ -213,7 +216,8 @@ impl Mover {
             return Err(MoveError::OutOfSpace);
         }
         let _compaction_pause = self.offload.run(move || log.hold_compaction()).await;
-        let (destination, request) = (dir.clone(), request(&partition));
+        let destination = dir.clone();
+        let request = request(&partition);
         let (unique, now_ms) = (self.entropy.lock().uuid(), self.clock.wall_ms());
         let future = self.offload.run(move || destination.begin_future(request, unique, now_ms)).await?;
         self.directories.register_future_log(name, to, future.log().clone());
@@ -283,7 +287,8 @@ impl Mover {
     /// Replaces the current log with the future log. Returns false if more was appended than can be copied while
     /// appends are blocked.
     async fn finish(self: &Arc<Self>, moving: &Arc<Move>) -> Result<bool, MoveError> {
-        let (this, work) = (self.clone(), moving.clone());
+        let this = self.clone();
+        let work = moving.clone();
         let replace = move || {
             let source = this.directories.dir_of(&work.name)?;
             work.partition.replace_log(|log| this.replace(&work, &source, log), |log| this.retire(&work, &source, log))
@@ -313,7 +318,8 @@ impl Mover {
 
     /// Copies the remaining records and promotes the future log. Appends must be blocked.
     fn replace(&self, moving: &Move, source: &LogDir, log: &Arc<Log>) -> Result<Arc<Log>, MoveError> {
-        let (topic, partition) = (&*moving.name.0, moving.name.1);
+        let topic = &*moving.name.0;
+        let partition = moving.name.1;
         moving.check_source(log)?;
         let copy = moving.future.log();
         let now_ms = self.clock.wall_ms();

@@ -59,7 +59,8 @@ impl SegmentRepairer {
     /// Runs until cancelled. Each partition has at most one pending report, which bounds the queue.
     pub async fn run(self: Arc<Self>, mut reported: UnboundedReceiver<Corruption>, cancel: CancellationToken) {
         let turns = Semaphore::new(MAX_ATTEMPTS);
-        let (mut keys, mut tasks) = (BTreeSet::new(), FuturesUnordered::new());
+        let mut keys = BTreeSet::new();
+        let mut tasks = FuturesUnordered::new();
         loop {
             tokio::select! {
                 biased;
@@ -94,7 +95,8 @@ impl SegmentRepairer {
     async fn repair(&self, key: PartitionId, turns: &Semaphore, would_handover_help: &AtomicBool) {
         let mut backoff = ExponentialBackoff::new(MIN_BACKOFF, MAX_BACKOFF);
         loop {
-            let (assigned, partition) = (self.assignment(key), self.partitions.any_by_id(key.0, key.1));
+            let assigned = self.assignment(key);
+            let partition = self.partitions.any_by_id(key.0, key.1);
             partition.iter().for_each(|partition| partition.finish_repair());
             let Some(assigned) = assigned else { return };
             // Recovery reports damage before the partition is registered.
@@ -141,11 +143,13 @@ impl SegmentRepairer {
     /// Proposes an ISR without this node, if it leads and others can take over. It rejoins with its next fetch.
     async fn hand_over(&self, key: PartitionId) -> Option<()> {
         let assigned = self.assignment(key).filter(|assigned| assigned.leader == self.node_id)?;
-        let (image, partition) = (self.controller.image(), self.partitions.any_by_id(key.0, key.1)?);
+        let image = self.controller.image();
+        let partition = self.partitions.any_by_id(key.0, key.1)?;
         let declining = partition.declining_followers()?;
         let partitions = vec![resignation(&image, key, &assigned, partition.config().min_insync_replicas, &declining)?];
         tracing::warn!(?partition, "the replica is damaged; handing its leadership to an in-sync replica");
-        let (broker_id, broker_epoch) = (self.node_id, image.brokers.get(self.node_id)?.epoch);
+        let broker_id = self.node_id;
+        let broker_epoch = image.brokers.get(self.node_id)?.epoch;
         let submitted = self.controller.submit(AlterPartition { broker_id, broker_epoch, partitions });
         let _ = timeout(HANDOVER_INTERVAL, submitted).await;
         Some(())

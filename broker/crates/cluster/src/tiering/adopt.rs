@@ -21,7 +21,8 @@ const MAX_ATTEMPTS: usize = 5;
 impl Tiering {
     /// Returns the remote logs that have objects, those of recoverable topics included.
     fn stored_logs(&self) -> Vec<RemoteLog> {
-        let (image, layout) = (self.applied.image(), self.layout());
+        let image = self.applied.image();
+        let layout = self.layout();
         let manifests = image.topics.remote_logs().iter().filter(|manifest| !manifest.entries.is_empty()).cloned();
         let log = |manifest| RemoteLog { store: self.store.clone(), layout: layout.clone(), manifest, enabled: true };
         manifests.map(log).collect()
@@ -46,7 +47,8 @@ impl Tiering {
         if !self.stored_logs().is_empty() {
             return self.has_own_objects().await;
         }
-        let (image, mut users) = (self.applied.image(), 0);
+        let image = self.applied.image();
+        let mut users = 0;
         let mut probes = self.store.bucket().await?.list(&self.layout().folder("nodes"));
         while let Some(probe) = probes.try_next().await? {
             let id = probe.key.filename().and_then(|name| name.parse().ok());
@@ -96,7 +98,8 @@ impl Tiering {
     }
 
     async fn outrank_claims(&self) -> Result<()> {
-        let (listing, ledger) = (self.list_claims().await?, self.catch_up().await?);
+        let listing = self.list_claims().await?;
+        let ledger = self.catch_up().await?;
         let proposal = ledger.takeover(&listing, self.random());
         let proposed = self.swap_ledger(&ledger, Ledger { proposed: Some(proposal), ..ledger }).await?;
         let claim = self.put_claim(proposal).await?;

@@ -64,7 +64,8 @@ impl Tiering {
 
     async fn check_partition(&self, task: &ReplicaTask, check: Check) -> Result<()> {
         let Some(remote) = task.remote() else { return Ok(()) };
-        let (topic_id, index) = (task.partition.topic_id(), task.partition.index());
+        let topic_id = task.partition.topic_id();
+        let index = task.partition.index();
         if check == Check::Size {
             let keys = (topic_id, index, Uuid::ZERO)..(topic_id, index + 1, Uuid::ZERO);
             let known: Vec<_> = self.state.damaged.lock().range(keys).map(|(_, (entry, _))| *entry).collect();
@@ -77,7 +78,8 @@ impl Tiering {
         let leader = image.topics.any_by_id(&topic_id).and_then(|topic| topic.partition(index)).map(|it| it.leader);
         drop(image);
         let first = if leader == Some(self.node_id) { 0 } else { task.partition.local_start_offset() };
-        let (first, end) = (first.max(remote.manifest.start_offset), remote.manifest.end_offset());
+        let first = first.max(remote.manifest.start_offset);
+        let end = remote.manifest.end_offset();
         if first >= end {
             return Ok(());
         }
@@ -157,7 +159,9 @@ impl Tiering {
         error: ObjectError,
     ) -> Result<bool> {
         let repaired = self.repair(task, remote, entry).await;
-        let (partition, base_offset, end_offset) = (&task.partition, entry.base_offset, entry.end_offset);
+        let partition = &task.partition;
+        let base_offset = entry.base_offset;
+        let end_offset = entry.end_offset;
         if !matches!(repaired, Ok(true)) {
             let (mut damaged, key) = (self.state.damaged.lock(), (partition.topic_id(), partition.index(), entry.id));
             if damaged.len() < MAX_DAMAGED && damaged.insert(key, (*entry, error.clone())).is_none() {

@@ -54,7 +54,8 @@ impl Tiering {
     pub(super) async fn clean_partition(&self, task: &ReplicaTask, last: &mut Option<Cleaned>) -> Result<()> {
         let Some(remote) = task.partition.remote() else { return Ok(()) };
         let manifest = &remote.manifest;
-        let (start, revision) = ((manifest.start_offset, manifest.entries.is_empty()), manifest.revision);
+        let start = (manifest.start_offset, manifest.entries.is_empty());
+        let revision = manifest.revision;
         let mut cleaned = Cleaned { at: Instant::now(), start, revision, objects: 0, undecided: false };
         let is_due = last.is_none_or(|last| last.is_outdated(&cleaned, self.state.task_interval));
         if !is_due || task.partition.is_held(self.clock.monotonic()) || revision == 0 || !self.store.is_configured() {
@@ -69,7 +70,8 @@ impl Tiering {
         }
         let mut objects =
             self.list(&remote.layout, |layout| layout.partition(manifest.topic_id, manifest.partition_id)).await?;
-        let (mut garbage, mut newest) = (Vec::new(), 0);
+        let mut garbage = Vec::new();
+        let mut newest = 0;
         while let Some(object) = objects.try_next().await? {
             let Some(id) = ObjectId::parse(&remote.layout, &object.key) else { continue };
             newest = newest.max(id.revision());
@@ -99,7 +101,9 @@ impl Tiering {
         layout: &Layout,
         prefix: impl Fn(&Layout) -> Key,
     ) -> Result<BoxStream<'static, std::result::Result<Listed, ObjectError>>> {
-        let (bucket, segments, pages) = (self.store.bucket().await?, prefix(layout), prefix(&layout.pages()));
+        let bucket = self.store.bucket().await?;
+        let segments = prefix(layout);
+        let pages = prefix(&layout.pages());
         let objects = bucket.list(&segments);
         Ok(if pages == segments { objects } else { objects.chain(bucket.list(&pages)).boxed() })
     }
@@ -166,7 +170,8 @@ impl Tiering {
         self.check_worth_listing()?;
         // The empty listing of another store must not pass for the end of the work.
         self.check_sole_owner().await?;
-        let (mut objects, mut batch) = (self.list(layout, |layout| layout.topic(topic_id)).await?, Vec::new());
+        let mut objects = self.list(layout, |layout| layout.topic(topic_id)).await?;
+        let mut batch = Vec::new();
         while let Some(object) = objects.try_next().await? {
             batch.extend(ObjectId::parse(layout, &object.key).map(|_| object.key));
             if batch.len() == BATCH {

@@ -110,7 +110,8 @@ impl Tiering {
     }
 
     pub(super) async fn list_claims(&self) -> Result<Listing> {
-        let (mut objects, mut listing) = (self.store.bucket().await?.list(&self.claims_folder()), Listing::default());
+        let mut objects = self.store.bucket().await?.list(&self.claims_folder());
+        let mut listing = Listing::default();
         while let Some(object) = objects.try_next().await? {
             listing.add(object.key.filename().unwrap_or_default());
         }
@@ -140,7 +141,8 @@ impl Tiering {
             let verdict = if self.has_own_objects().await? { Verdict::Owned } else { Verdict::Unknown };
             return Ok((verdict, Ledger::default(), Listing::default()));
         }
-        let (before, listing) = (self.local_ledger()?, self.list_claims().await?);
+        let before = self.local_ledger()?;
+        let listing = self.list_claims().await?;
         let mut after = self.local_ledger()?;
         if listing.judge(&before, &after) != Verdict::Owned {
             after = self.catch_up().await?;
@@ -292,7 +294,8 @@ impl Tiering {
     }
 
     async fn record_disk(&self, ledger: &Ledger) -> Result<()> {
-        let (own, recorded) = (self.disk.map(|disk| disk.record(ledger.settled)), self.recorded_disk());
+        let own = self.disk.map(|disk| disk.record(ledger.settled));
+        let recorded = self.recorded_disk();
         if own.is_some() && own != recorded {
             self.swap(&SwapStoreAnnotation::disk_key(self.node_id), recorded, own).await?;
         }

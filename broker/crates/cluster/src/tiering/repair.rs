@@ -25,7 +25,8 @@ impl Tiering {
         }
         let _permit = self.state.uploads.acquire().await;
         let (view, state) = self.segment_state(task, &offsets).await?;
-        let (bucket, key) = (self.store.bucket().await?, remote.next_replacement(entry, self.random()).await?);
+        let bucket = self.store.bucket().await?;
+        let key = remote.next_replacement(entry, self.random()).await?;
         let mut writer = SegmentWriter::new(bucket, key.clone());
         let copied = self.copy(task, &view, offsets.clone(), &mut writer).await;
         let is_same = is_gap(entry)

@@ -17,7 +17,8 @@ impl Tiering {
             *task.oldest.lock() = None;
             return Ok(());
         };
-        let (partition, config) = (&task.partition, task.partition.config());
+        let partition = &task.partition;
+        let config = task.partition.config();
         let (ms, bytes) = if config.delete { (config.log.retention_ms, config.log.retention_bytes) } else { (-1, -1) };
         let is_spared = is_in_grace(&self.controller.image(), partition.topic_id(), self.clock.wall_ms());
         let Some(ms) = self.applicable_ms(task, if is_spared { -1 } else { ms }) else { return Ok(()) };
@@ -56,7 +57,8 @@ impl Tiering {
         ms: i64,
         bytes: i64,
     ) -> Result<(i64, Option<RemoteEntry>)> {
-        let (manifest, now_ms) = (&remote.manifest, self.clock.wall_ms());
+        let manifest = &remote.manifest;
+        let now_ms = self.clock.wall_ms();
         let spans = task.partition.log().segment_spans();
         let local: u64 =
             spans.iter().filter(|(offsets, _)| offsets.start >= manifest.end_offset()).map(|(_, bytes)| bytes).sum();
@@ -91,7 +93,8 @@ impl Tiering {
         let Some(ms) = self.applicable_ms(task, config.local_retention_ms) else { return Ok(()) };
         let remote_end = remote.manifest.end_offset();
         let due = self.on_disk(task, move |partition, now_ms| {
-            let (log, high_watermark) = (partition.log(), partition.high_watermark());
+            let log = partition.log();
+            let high_watermark = partition.high_watermark();
             let due = log.expired_end(ms, config.local_retention_bytes, now_ms, high_watermark)?;
             // Only a sealed segment is uploaded. While earlier ones wait, it may as well grow.
             if partition.is_leader()

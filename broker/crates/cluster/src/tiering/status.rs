@@ -74,11 +74,14 @@ impl Tiering {
 
     /// Describes a partition's damaged objects.
     fn damage(&self, task: &ReplicaTask, remote: &RemoteLog) -> Vec<String> {
-        let (partition, damaged) = (&task.partition, self.state.damaged.lock());
-        let (id, index) = (partition.topic_id(), partition.index());
+        let partition = &task.partition;
+        let damaged = self.state.damaged.lock();
+        let id = partition.topic_id();
+        let index = partition.index();
         let checked = damaged.range((id, index, Uuid::ZERO)..(id, index + 1, Uuid::ZERO)).map(|(_, found)| found);
         let needed = |end: i64| end > remote.manifest.start_offset && end <= remote.manifest.end_offset();
-        let (mut fetched, mut found) = (remote.damage(), Vec::new());
+        let mut fetched = remote.damage();
+        let mut found = Vec::new();
         for (entry, error) in checked.filter(|(entry, _)| needed(entry.end_offset)) {
             fetched.take_if(|(offset, _)| (entry.base_offset..entry.end_offset).contains(offset));
             found.push(format!("{partition:?} at offset {} to {} ({error})", entry.base_offset, entry.end_offset - 1));
@@ -113,7 +116,8 @@ impl Tiering {
                 continue;
             }
             status.remote_bytes += task.remote_bytes(&remote);
-            let (mut waiting, copies) = (partition.log().segment_spans(), !self.topic_config(partition).copy_disabled);
+            let mut waiting = partition.log().segment_spans();
+            let copies = !self.topic_config(partition).copy_disabled;
             waiting.pop();
             let due = remote.manifest.end_offset() + 1..=task.due_end.load(Ordering::Relaxed);
             waiting.retain(|(offsets, _)| copies && due.contains(&offsets.end));

@@ -54,7 +54,8 @@ impl Tiering {
     /// Returns the offsets from the end of the remote log to the end of a sealed segment with only stable records.
     /// Replicas roll on their own, so after an election they may start inside a segment.
     fn next_upload(&self, task: &ReplicaTask) -> Option<(Arc<RemoteLog>, Range<i64>)> {
-        let (partition, local_start) = (&task.partition, task.partition.local_start_offset());
+        let partition = &task.partition;
+        let local_start = task.partition.local_start_offset();
         let remote =
             task.remote().filter(|_| task.check_leader().is_ok() && !self.topic_config(partition).copy_disabled)?;
         let from = remote.manifest.end_offset().max(local_start);

@@ -69,7 +69,8 @@ pub(crate) fn check_loop(image: &MetadataImage, group: &str, overrides: &Overrid
         let target = other.get(DEAD_LETTER_TOPIC).map(|name| name.trim());
         topics(other).for_each(|topic| routes.entry(topic).or_default().extend(target));
     }
-    let (mut next, mut seen) = (vec![first], BTreeSet::from([first]));
+    let mut next = vec![first];
+    let mut seen = BTreeSet::from([first]);
     while let Some(topic) = next.pop() {
         if topics(overrides).any(|own| own == topic) {
             return Err(format!(

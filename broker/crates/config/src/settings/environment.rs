@@ -93,7 +93,8 @@ pub fn read(variables: impl Iterator<Item = (String, String)>) -> Environment {
         if RESERVED_VARIABLES.contains(&&*upper) || is_service_link(name) {
             continue;
         }
-        let (key, origin) = (key_of(name), Origin::Environment(variable.clone()));
+        let key = key_of(name);
+        let origin = Origin::Environment(variable.clone());
         let is_setting = overrides::definition(&key).is_some()
             || key == unknown::ZOOKEEPER
             || super::references::is_provider_key(&key);

@@ -50,7 +50,8 @@ impl ShareCoordinator {
         };
         let loaded = || self.runtime.partitions().into_iter().filter(|(shard, _)| self.runtime.is_loaded(*shard));
         let before: BTreeSet<_> = loaded().collect();
-        let (mut listed, mut bytes) = (Vec::new(), 0);
+        let mut listed = Vec::new();
+        let mut bytes = 0;
         self.runtime.inspect(|shard| {
             for (key, state) in shard.durable().0.iter().filter(|(key, _)| is_hosted(key) == Some(true)) {
                 bytes += size_of::<ListedSharePartition>() + key.group.len();

@@ -116,7 +116,8 @@ impl MarkerSender {
         PreparedTxn { number, id, end, started_ms, decided_ms, partitions }: PreparedTxn,
     ) -> Result<(), Resigned> {
         let mut backoff = BACKOFF;
-        let (mut written, log_limiter) = (BTreeSet::new(), SharedLogLimiter::default());
+        let mut written = BTreeSet::new();
+        let log_limiter = SharedLogLimiter::default();
         loop {
             let pending: Vec<_> = self.destinations(&partitions, started_ms).difference(&written).cloned().collect();
             if pending.is_empty() {

@@ -124,7 +124,8 @@ impl GroupRecord {
             0 | OFFSET_KEY => {
                 let key = OffsetCommitKey::from_bytes(body, version).map_err(decode_error("offset key"))?;
                 let value = value.map(read_offset).transpose()?;
-                let (group, topic) = (own(&key.group), own(&key.topic));
+                let group = own(&key.group);
+                let topic = own(&key.topic);
                 Ok(Some(Self::Offset { group, topic, partition: key.partition, value }))
             }
             GROUP_KEY => {

@@ -23,7 +23,8 @@ pub(super) fn encode_next<E: Display>(
     divisible: bool,
     max_bytes: usize,
 ) -> Result<Vec<EncodedRecord>, WriteError> {
-    let (mut part, mut payload) = (Vec::new(), 0);
+    let mut part = Vec::new();
+    let mut payload = 0;
     let split_at = max_bytes.min(SPLIT_BYTES);
     for record in records {
         let record = record.map_err(|error| {
@@ -52,7 +53,8 @@ pub(super) fn build(records: &[EncodedRecord], transaction: Option<ProducerEpoch
     };
     let mut builder = BatchBuilder::new(options);
     for record in records {
-        let (key, value) = (Some(&record.key[..]), record.value.as_deref());
+        let key = Some(&record.key[..]);
+        let value = record.value.as_deref();
         builder.push(NewRecord { timestamp: now_ms, key, value, headers: &[] }).ok()?;
     }
     builder.build().ok()

@@ -46,7 +46,9 @@ impl<M: StateMachine> Driver<M> {
     pub(super) async fn run(self, loading: LoadGuard) {
         let cancel = self.shard.cancel.clone();
         let ended = cancel.run_until_cancelled(self.drive(loading)).await;
-        let (name, partition, epoch) = (self.name, self.shard.partition, self.shard.epoch);
+        let name = self.name;
+        let partition = self.shard.partition;
+        let epoch = self.shard.epoch;
         match ended {
             None => tracing::debug!(name, partition, epoch, "unloaded coordinator partition"),
             Some(error) => {
@@ -66,7 +68,9 @@ impl<M: StateMachine> Driver<M> {
 
     /// Replays the log, retrying read errors because a corrupt segment may be repaired.
     async fn load(&self) -> Result<(M, Loaded), WriteError> {
-        let (name, partition, epoch) = (self.name, self.shard.partition, self.shard.epoch);
+        let name = self.name;
+        let partition = self.shard.partition;
+        let epoch = self.shard.epoch;
         let mut backoff = BACKOFF;
         loop {
             let empty = (self.make)(partition, epoch);
@@ -85,8 +89,11 @@ impl<M: StateMachine> Driver<M> {
         let started = self.clock.monotonic();
         let (machine, loaded) = self.load().await?;
         let took_ms = u64::try_from(self.clock.monotonic().saturating_sub(started).as_millis()).unwrap_or(u64::MAX);
-        let (name, partition, epoch) = (self.name, self.shard.partition, self.shard.epoch);
-        let (records, corrupt) = (loaded.records, loaded.corrupt);
+        let name = self.name;
+        let partition = self.shard.partition;
+        let epoch = self.shard.epoch;
+        let records = loaded.records;
+        let corrupt = loaded.corrupt;
         tracing::debug!(name, partition, epoch, records, corrupt, took_ms, "loaded coordinator partition");
         let permit = self.log.clone().permit().await;
         loading.done(&loaded);

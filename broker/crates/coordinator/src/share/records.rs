@@ -70,7 +70,9 @@ impl ShareRecord {
     pub(super) fn encode(&self) -> Result<EncodedRecord, RecordError> {
         let encode_error = |error: EncodeError| RecordError { what: "share state", why: error.to_string() };
         let ShareKey { group, topic, partition } = &self.key;
-        let (group_id, topic_id, partition) = (group.clone(), *topic, *partition);
+        let group_id = group.clone();
+        let topic_id = *topic;
+        let partition = *partition;
         let (key, value) = match &self.value {
             ShareValue::State(state) => (
                 encode_versioned(&ShareStateKey { group_id, topic_id, partition }, SNAPSHOT),

@@ -357,7 +357,8 @@ impl StateMachine for TxnShard {
         let Some(txn) = self.get(&id).filter(|txn| txn.state == TxnState::Ongoing) else {
             return Effects::default();
         };
-        let (producer, timeout_ms) = (txn.producer.id, txn.timeout_ms);
+        let producer = txn.producer.id;
+        let timeout_ms = txn.timeout_ms;
         tracing::info!(transactional_id = &*id, producer, timeout_ms, "transaction timed out; aborting it");
         let fenced = txn.fence(now.wall_ms);
         // This timer retries the abort if the write fails.

@@ -51,7 +51,8 @@ impl Fetcher {
         }
         let ends = self.link.source.list_offsets(&self.address, &wanted, LATEST_TIMESTAMP).await?;
         for assigned in partitions {
-            let (id, topic) = (assigned.id(), ends.get(&assigned.topic.name));
+            let id = assigned.id();
+            let topic = ends.get(&assigned.topic.name);
             if let Some(end) = topic.and_then(|topic| topic.get(&id.1)) {
                 self.link.set_source_end(id, assigned.leader_epoch, *end);
             }

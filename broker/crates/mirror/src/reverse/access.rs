@@ -47,7 +47,8 @@ impl Planner<'_> {
     }
 
     fn add_acls(&mut self, source: &BTreeSet<Acl>) {
-        let (image, link) = (self.image, self.link);
+        let image = self.image;
+        let link = self.link;
         let mirrors = image.topics.mirrors();
         let others: Vec<_> =
             mirrors.iter().filter(|it| !it.promoted && it.id != link.mirror.id).map(|it| Some(it.id)).collect();

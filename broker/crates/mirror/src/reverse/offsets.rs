@@ -40,7 +40,8 @@ impl Mirrors {
     pub(super) async fn reset_offsets(&self, mirror_id: Uuid, ends: EndOffsets) -> Result<(), MirrorError> {
         let image = self.applied.image();
         let applied_index = image.applied_index;
-        let (call, ends) = (&MirrorCall::ResetOffsets { mirror_id, applied_index, ends: ends.clone() }, &ends);
+        let call = &MirrorCall::ResetOffsets { mirror_id, applied_index, ends: ends.clone() };
+        let ends = &ends;
         let brokers: Vec<_> = image.brokers.unfenced().map(|broker| broker.id).collect();
         let resets = try_join_all(brokers.into_iter().map(|broker| async move {
             match broker == self.node_id {

@@ -58,7 +58,8 @@ impl Schemas {
             return Ok(snapshot);
         }
         let progress = &self.progress;
-        let (earlier, mut rounds) = (progress.started.load(Ordering::SeqCst), progress.finished.subscribe());
+        let earlier = progress.started.load(Ordering::SeqCst);
+        let mut rounds = progress.finished.subscribe();
         progress.wanted.notify_one();
         if !progress.is_overdue.load(Ordering::SeqCst) {
             let later = async { rounds.wait_for(|(round, _)| *round > earlier).await.ok()?.1.clone() };

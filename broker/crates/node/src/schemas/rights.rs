@@ -73,7 +73,8 @@ impl Access for Rights<'_> {
 impl Schemas {
     /// Runs the rules with the caller's rights, and audits a denial.
     pub(super) fn decide(&self, snapshot: &Snapshot, caller: &Caller, request: &Request) -> Outcome {
-        let (access, image) = (&Rights { schemas: self, caller }, self.parts.applied.image());
+        let access = &Rights { schemas: self, caller };
+        let image = self.parts.applied.image();
         let context = Context { access, cache: &self.cache, cluster_id: &image.cluster_id };
         let outcome = snapshot.registry.handle(request, &context);
         if let Some((operation, subject)) = &outcome.denied {

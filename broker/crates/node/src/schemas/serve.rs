@@ -116,7 +116,8 @@ impl Schemas {
         if request.kind() == Kind::Read {
             return self.decide(&snapshot, caller, request);
         }
-        let (caller, request) = (caller.clone(), request.clone());
+        let caller = caller.clone();
+        let request = request.clone();
         let holder = caller.holder();
         let work = move |schemas: &Self| schemas.decide(&snapshot, &caller, &request);
         match self.on_thread(&self.computing, holder, 0, work).await {
@@ -147,7 +148,8 @@ impl Schemas {
             let created = self.parts.auto_create.schemas().await;
             created.map_err(|error| Unavailable::new(format_args!("cannot create {TOPIC}: {error}")))?;
         }
-        let (started, mut unknown) = (tokio::time::Instant::now(), None);
+        let started = tokio::time::Instant::now();
+        let mut unknown = None;
         let mut backoff = ExponentialBackoff::CLIENT_REQUEST;
         loop {
             let error = match self.attempt(call).await {

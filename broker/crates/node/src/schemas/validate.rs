@@ -113,7 +113,8 @@ impl PartCheck<'_> {
     }
 
     fn check_payload(&self, framed: Framed<'_>, stored: &StoredSchema, schema: &Schema) -> Result<(), String> {
-        let (id, payload) = (framed.id, framed.payload());
+        let id = framed.id;
+        let payload = framed.payload();
         let subject = match self.rule.strategy {
             SubjectStrategy::Topic => None,
             SubjectStrategy::Record => schema.record_name(&payload),
@@ -172,8 +173,10 @@ impl Schemas {
         validation: SchemaValidation,
     ) -> [Option<PartCheck<'a>>; 2] {
         [(true, validation.key), (false, validation.value)].map(|(is_key, rule)| {
-            let (rule, topic_subject) = (rule?, [topic, part_name(is_key)].join("-"));
-            let (last, passed_prefix) = (None, None);
+            let rule = rule?;
+            let topic_subject = [topic, part_name(is_key)].join("-");
+            let last = None;
+            let passed_prefix = None;
             Some(PartCheck { is_key, rule, topic, topic_subject, schemas: self, registry, caller, last, passed_prefix })
         })
     }
@@ -191,7 +194,9 @@ impl Schemas {
         let limit = partition.config().max_message_bytes.max(MAX_DECODED_BYTES);
         let estimate = codec_bytes(&batch) + 2 * small_size(&batch);
         let check = async |snapshot: Arc<Snapshot>| {
-            let (topic, batch, caller) = (partition.topic().to_owned(), batch.clone(), caller.clone());
+            let topic = partition.topic().to_owned();
+            let batch = batch.clone();
+            let caller = caller.clone();
             let limits = Limits { max_decompressed_bytes: limit as u64 };
             let work = move |schemas: &Self| {
                 schemas.check(

@@ -75,7 +75,8 @@ fn crashes_and_fencing() {
 /// Followers fetch with unsynced records, which a crash loses or a new leader lacks.
 #[test]
 fn fetching_ahead() {
-    let (ahead, crash) = (Scope { fetch_ahead: true, ..BASE }, Budget { crashes: 1, ..ONCE });
+    let ahead = Scope { fetch_ahead: true, ..BASE };
+    let crash = Budget { crashes: 1, ..ONCE };
     search_all(Scope { fetches: Fetches::Late, budget: crash, ..ahead }, 1_000);
     search_all(Scope { budget: Budget { fences: 1, ..crash }, checkpoints: true, ..ahead }, 1_000);
     search_all(Scope { budget: Budget { appends: 2, ..crash }, ..ahead }, 500);
@@ -157,7 +158,8 @@ fn long_histories() {
     for (min_insync, nodes) in [(1, 2), (1, 3), (2, 3)] {
         for fetches in [Fetches::Immediate, Fetches::Late] {
             for seed in 0..150 {
-                let (checkpoints, fetch_ahead) = (seed % 2 == 0, seed % 4 < 2);
+                let checkpoints = seed % 2 == 0;
+                let fetch_ahead = seed % 4 < 2;
                 let scope = Scope { min_insync, nodes, fetches, budget, checkpoints, fetch_ahead, ..BASE };
                 if let Some((what, trace)) = walk(Simulation::new(scope), seed, 120) {
                     panic!("seed {seed}: {what}\n{trace}");

@@ -58,18 +58,21 @@ impl Script {
     }
 
     fn lead(&mut self, event: &str, args: &Args) -> String {
-        let (replicas, isr) = (args.list("replicas"), args.list("isr"));
+        let replicas = args.list("replicas");
+        let isr = args.list("isr");
         let replicas = Replicas { partition_epoch: args.or("partition-epoch", 0), replicas: &replicas, isr: &isr };
         if event == "lead" {
             return self.begin(args, replicas);
         }
-        let (now, sent) = (self.now, self.proposal.clone());
+        let now = self.now;
+        let sent = self.proposal.clone();
         let leader = self.leader.as_mut().expect("a leader");
         let end = args.or("end", 0);
         let status = BrokerStatus { epoch: args.or("registered", 1), may_join: !args.has("fenced") };
         let effects = match event {
             "fetch" => {
-                let (node, broker_epoch) = (args.or("node", 2), args.or("broker-epoch", 1));
+                let node = args.or("node", 2);
+                let broker_epoch = args.or("broker-epoch", 1);
                 let fetch =
                     FollowerFetch { node, broker_epoch, offset: args.or("offset", 0), log_start: args.or("start", 0) };
                 match leader.on_fetch(fetch, end, Some(status), now) {
@@ -116,7 +119,8 @@ impl Script {
 
     fn effects(&mut self, effects: Effects) -> String {
         let leader = self.leader.as_ref().expect("a leader");
-        let (hw, in_sync) = (leader.high_watermark(), leader.in_sync());
+        let hw = leader.high_watermark();
+        let in_sync = leader.in_sync();
         let mut text = format!("high watermark {hw}, {in_sync} in sync of {} needed", leader.needed_in_sync());
         if leader.has_too_few() {
             text.push_str(", too few");
@@ -133,7 +137,8 @@ impl Script {
 
     fn end_of_epoch(&self, args: &Args) -> String {
         let leader = self.leader.as_ref().expect("a leader");
-        let (of, offset) = (args.or("of", 0), args.or("offset", 0));
+        let of = args.or("of", 0);
+        let offset = args.or("offset", 0);
         match leader.end_of_epoch(of, &self.leader_log) {
             None => "not known".to_owned(),
             Some(end) => {

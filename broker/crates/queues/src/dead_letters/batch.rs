@@ -88,7 +88,8 @@ impl LetterBatch {
     }
 
     fn add(&mut self, record: Option<RecordView>) -> Result<(), BuildError> {
-        let (letter, is_copy) = (self.letters[self.builder.record_count()], record.is_some());
+        let letter = self.letters[self.builder.record_count()];
+        let is_copy = record.is_some();
         let (key, value) = record.as_ref().map_or((None, None), |it| (it.key.as_deref(), it.value.as_deref()));
         let exit =
             letter.exit.map(|exit| RecordHeader { key: EXIT_HEADER.into(), value: Some(exit.to_string().into()) });

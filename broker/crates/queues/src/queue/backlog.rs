@@ -39,9 +39,12 @@ impl Queue {
 
     /// Reads the backlog under other rules.
     pub(crate) async fn preview(&self, rules: QueueRules) -> Result<Preview, PartitionReadError> {
-        let (rules, deadline) = (Arc::new(rules), self.shares.clock.monotonic() + PREVIEW_TIME);
-        let (end, mut from) = (self.partition.end_for(rules.isolation()), 0);
-        let (mut removed, mut kept) = (0, 0);
+        let rules = Arc::new(rules);
+        let deadline = self.shares.clock.monotonic() + PREVIEW_TIME;
+        let end = self.partition.end_for(rules.isolation());
+        let mut from = 0;
+        let mut removed = 0;
+        let mut kept = 0;
         loop {
             from = self.scheduler.lock().ledger.next_needed(from.max(self.partition.log_start_offset()));
             if from >= end || self.shares.clock.monotonic() >= deadline {
@@ -66,7 +69,8 @@ impl Queue {
     }
 
     pub(super) fn limit_depth(&self, rules: &QueueRules) {
-        let (limit, end) = (self.depth_limit(rules), self.partition.end_for(rules.isolation()));
+        let limit = self.depth_limit(rules);
+        let end = self.partition.end_for(rules.isolation());
         let (full_at, has_shed) = self.update(|scheduler, now| {
             let before = scheduler.next_scan();
             (scheduler.limit_depth(limit, end, now), scheduler.next_scan() != before)

@@ -60,7 +60,9 @@ impl IndexFile {
     }
 
     async fn write(&mut self, queue: &Queue, blocks: Vec<(Block, Bytes)>) -> io::Result<()> {
-        let (shares, file, path) = (queue.shares.clone(), self.file.clone(), queue.partition.log().dir().join(NAME));
+        let shares = queue.shares.clone();
+        let file = self.file.clone();
+        let path = queue.partition.log().dir().join(NAME);
         let bytes = blocks.iter().map(|(block, _)| block.len).sum();
         let create = move || {
             // All queues use one name, so that a crash leaves at most one empty file.

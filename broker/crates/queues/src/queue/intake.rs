@@ -40,7 +40,8 @@ impl Queue {
 
     /// Runs until the leadership ends, or until the queue is drained and has no queue settings left.
     pub(super) async fn take_in(&self) {
-        let (mut intake, purgatory) = (Intake::default(), Purgatory::new(1));
+        let mut intake = Intake::default();
+        let purgatory = Purgatory::new(1);
         let mut images = self.shares.images.clone();
         images.mark_changed();
         while self.partition.is_leader() && self.is_current(&self.partition) {
@@ -71,7 +72,8 @@ impl Queue {
             if gate.is_closed() || (is_plain && is_drained && self.flush().await.is_ok()) {
                 return;
             }
-            let (signal, reached) = (Signal::default(), gate.reached());
+            let signal = Signal::default();
+            let reached = gate.reached();
             let watcher = match intake.step(self).await {
                 true => None,
                 false => gate.wait_for(reached + 1, &signal, &purgatory),

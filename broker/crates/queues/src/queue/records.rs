@@ -72,7 +72,8 @@ impl Queue {
         let batches = deliverable.map(|span| read.batch(&span).map_err(undecodable)).collect::<Result<Vec<_>>>()?;
         let group = self.key.group.clone();
         let bytes = batches.iter().filter_map(offloaded_bytes).max();
-        let (partition, image) = (self.partition.clone(), self.shares.images.borrow().clone());
+        let partition = self.partition.clone();
+        let image = self.shares.images.borrow().clone();
         let decode = move || {
             // A worker may have forwarded the header from another queue.
             let is_forwarded = |only: &str| registry::is_elsewhere(&image, only, partition.topic());

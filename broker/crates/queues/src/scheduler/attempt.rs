@@ -85,14 +85,17 @@ impl Attempt {
 
     /// Returns the position and the number of records, and their attempt.
     pub(super) fn decode(data: &mut &[u8]) -> Option<(u16, u16, Self)> {
-        let (position, deliveries) = (data.try_get_u16().ok()?, data.try_get_i16().ok()?);
-        let (flags, time_ms) = (data.try_get_u8().ok()?, data.try_get_i64().ok()?);
+        let position = data.try_get_u16().ok()?;
+        let deliveries = data.try_get_i16().ok()?;
+        let flags = data.try_get_u8().ok()?;
+        let time_ms = data.try_get_i64().ok()?;
         let run = if flags & RUN == 0 { 1 } else { data.try_get_u16().ok()? };
         let phase = match flags & !(RUN | SUSPECT) {
             0 => Phase::Retry(time_ms),
             1 if flags & RUN == 0 => Phase::Locked(None),
             1 => {
-                let (holder, broker) = (Holder(data.try_get_u64().ok()?), data.try_get_i32().ok()?);
+                let holder = Holder(data.try_get_u64().ok()?);
+                let broker = data.try_get_i32().ok()?;
                 let terms = Terms { holder, broker, until_ms: time_ms, duration_ms: data.try_get_u32().ok()? };
                 Phase::Locked((terms.duration_ms > 0).then_some(terms))
             }

@@ -96,7 +96,8 @@ impl Scheduler {
                 if now.expiry_delay_ms == Some(0) { left_ms.clamp(0, duration_ms.into()) } else { duration_ms.into() };
             Duration::from_millis(left_ms.unsigned_abs())
         });
-        let (holder, until) = (terms.map(|terms| terms.holder), now.monotonic.saturating_add(left));
+        let holder = terms.map(|terms| terms.holder);
+        let until = now.monotonic.saturating_add(left);
         self.add_lock(offset, Lock { holder, since: Duration::ZERO, until, deliveries, was_returned: false });
         // Kafka's clients discard an acknowledgement for another broker than the one that sent the record.
         self.returns
@@ -161,7 +162,8 @@ impl Scheduler {
         let held = held.filter(|(_, offset)| !self.is_held_back(*offset));
         let held = held.filter_map(|(_, offset)| Some((self.window.entries().get(offset)?, self.locks.get(offset)?)));
         let grants = held.map(|(entry, lock)| {
-            let (offset, size) = (entry.offset, entry.size as usize);
+            let offset = entry.offset;
+            let size = entry.size as usize;
             (Grant { offset, deliveries: lock.deliveries, size, is_return: true }, lock.was_returned)
         });
         let grants: Vec<_> = grants.take_while(|(grant, _)| allowance.take(grant.size, false)).collect();

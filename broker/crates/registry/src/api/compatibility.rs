@@ -76,7 +76,9 @@ impl<'a> Call<'a> {
     }
 
     fn reasons_against(&self, draft: &Draft, stored: &StoredSchema, level: Level) -> Result<Vec<String>, Refusal> {
-        let (new, old, version) = (&draft.parsed, &self.parse_stored(stored)?, stored.version);
+        let new = &draft.parsed;
+        let old = &self.parse_stored(stored)?;
+        let version = stored.version;
         let mut reasons = Vec::new();
         let mut check = |reader, writer, heading: String| {
             let problems = self.cx.cache.problems(reader, writer);

@@ -17,7 +17,8 @@ impl Call<'_> {
         let subject = self.open(Right::DELETE, subject)?;
         let stored = self.registry.version(&subject, version, Include::All);
         let stored = stored.ok_or_else(|| self.missing_version(&subject, version, Include::All))?;
-        let (version, permanent) = (stored.version, self.query.flag("permanent"));
+        let version = stored.version;
+        let permanent = self.query.flag("permanent");
         let what = format!("Version {version} of subject '{subject}'");
         if stored.deleted && !permanent {
             return Err(already_deleted(Code::VersionSoftDeleted, &what));

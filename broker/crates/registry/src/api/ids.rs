@@ -55,7 +55,8 @@ impl<'a> Call<'a> {
 
     /// The hint selects the context. The user's rights select only which holder the response names.
     fn find_id(&self, id: i32, hint: &Subject) -> Result<&'a StoredSchema, Refusal> {
-        let (id, hint) = (SchemaId::Number(id), self.registry.unalias(hint.clone()));
+        let id = SchemaId::Number(id);
+        let hint = self.registry.unalias(hint.clone());
         let in_subject = |subject: &Subject| self.registry.holders_in(subject, id).next();
         let in_context = || self.registry.holders(hint.context(), id).next();
         let found = if hint.is_context() {

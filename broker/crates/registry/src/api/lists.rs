@@ -29,7 +29,8 @@ impl Call<'_> {
     }
 
     pub(super) fn list_subjects(&self, prefix: &str) -> Handled {
-        let (only_deleted, include) = (self.query.flag("deletedOnly"), self.query.include());
+        let only_deleted = self.query.flag("deletedOnly");
+        let include = self.query.include();
         let is_listed = |versions: &Versions| {
             if only_deleted { versions.live.is_empty() } else { !versions.get(include).is_empty() }
         };
@@ -48,7 +49,8 @@ impl Call<'_> {
         subjects.extend(aliases.keys().filter(|target| !selection.contains(target)));
         subjects.sort();
 
-        let (include, latest_only) = (self.query.include(), self.query.flag("latestOnly"));
+        let include = self.query.include();
+        let latest_only = self.query.flag("latestOnly");
         let versions_of = |subject| {
             let mut versions = self.registry.versions(subject, include);
             let latest = versions.next_back();

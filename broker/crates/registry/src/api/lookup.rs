@@ -79,7 +79,8 @@ impl<'a> Call<'a> {
 
     /// This also finds texts that another registry printed differently. A draft may leave the references out.
     pub(super) fn is_equivalent(&self, draft: &Draft, stored: &StoredSchema) -> bool {
-        let (ours, theirs) = (&draft.content, &stored.content);
+        let ours = &draft.content;
+        let theirs = &stored.content;
         ours.schema_type == theirs.schema_type
             && (ours.references.is_empty() || ours.references == theirs.references)
             && ours.rules() == theirs.rules()

@@ -39,7 +39,8 @@ impl Call<'_> {
         let mode =
             mode.ok_or_else(|| Refusal::new(Code::InvalidMode, "Invalid mode; use READWRITE, READONLY or IMPORT"))?;
 
-        let (mut records, mut details) = (Vec::new(), json::name_of(&mode));
+        let mut records = Vec::new();
+        let mut details = json::name_of(&mode);
         if mode == Mode::Import && self.registry.effective_mode(scope) != Mode::Import && !self.query.flag("force") {
             let versions = self.versions_to_clear(scope)?;
             records = self.erase(&versions);

@@ -111,7 +111,8 @@ impl<'a> Call<'a> {
     }
 
     fn add_version(&self, wish: &Wish, draft: Draft, known_id: Option<i32>) -> Handled {
-        let (subject, context) = (&wish.subject, wish.subject.context());
+        let subject = &wish.subject;
+        let context = wish.subject.context();
         let version = self.choose_version(wish)?;
         let id = known_id.or_else(|| self.registry.highest_id(context).checked_add(1));
         let id =

@@ -15,7 +15,8 @@ use crate::{Outcome, StoredSchema};
 impl<'a> Call<'a> {
     pub(super) fn list_versions(&self, subject: &Subject) -> Handled {
         let subject = self.open(Right::DESCRIBE, subject)?;
-        let (only_deleted, negates) = (self.query.flag("deletedOnly"), self.query.flag("deletedAsNegative"));
+        let only_deleted = self.query.flag("deletedOnly");
+        let negates = self.query.flag("deletedAsNegative");
         let include = if only_deleted { Include::All } else { self.query.include() };
         if !self.registry.has_subject(&subject, include) {
             return Err(Refusal::subject_not_found(&subject));

@@ -52,7 +52,8 @@ impl ShortageReport {
 }
 
 fn describe(pool: &Pool, action: &str) -> String {
-    let (name, limit) = (pool.resource().name(), pool.limit());
+    let name = pool.resource().name();
+    let limit = pool.limit();
     let percent = |bytes: usize| bytes.saturating_mul(100) / limit.max(1);
     // The doctor splits a problem into sentences, so a client's text gets no spaces.
     let quoted = |text: &str| format!("{text:?}").replace(' ', "\\x20");
@@ -67,7 +68,8 @@ fn describe(pool: &Pool, action: &str) -> String {
         Some((loaded, (_, total))) => {
             let largest = pool.top_clients(2).into_iter().find(|(holder, _)| holder.is_client());
             let largest = largest.map(|(holder, bytes)| {
-                let (id, principal) = (quoted(holder.client_id()), quoted(holder.principal()));
+                let id = quoted(holder.client_id());
+                let principal = quoted(holder.principal());
                 format!(", and client id {id} of principal {principal} holds {}%", percent(bytes))
             });
             format!("; {loaded} holds {}%{}", percent(total), largest.unwrap_or_default())

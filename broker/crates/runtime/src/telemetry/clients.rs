@@ -219,7 +219,8 @@ impl State {
         self.by_last_seen.remove(&(instance.last_seen, key.clone()));
         self.by_last_seen.insert((now, key));
         (instance.last_seen, instance.expires) = (now, now + MIN_EXPIRY.max(3 * subscription.interval()));
-        let (connection, subscription_id) = (client.connection, subscription.id);
+        let connection = client.connection;
+        let subscription_id = subscription.id;
         if instance.session.subscription_id != subscription_id {
             self.sample_bytes -= std::mem::take(&mut instance.samples).bytes;
         }

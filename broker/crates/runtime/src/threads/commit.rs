@@ -45,7 +45,9 @@ type Work = BoxFuture<'static, ()>;
 
 /// Runs `work` on a new thread, which keeps the directory locked. Returns it if the thread cannot start.
 fn spawn(name: String, dir: &Arc<LogDir>, tracker: &TaskTracker, work: Work) -> Result<(), Work> {
-    let (dir, runtime, token) = (dir.clone(), Handle::current(), tracker.token());
+    let dir = dir.clone();
+    let runtime = Handle::current();
+    let token = tracker.token();
     let (sender, receiver) = std::sync::mpsc::channel::<Work>();
     let run = move || {
         let _context = runtime.enter();
@@ -72,7 +74,8 @@ struct ThreadPacing {
 
 impl ThreadPacing {
     fn new(commit: &GroupCommit, tuning: &Arc<Tuning>) -> Self {
-        let (commit, tuning) = (commit.clone(), tuning.clone());
+        let commit = commit.clone();
+        let tuning = tuning.clone();
         Self { commit, tuning, pacer: Pacer::default(), origin: Instant::now(), committed: 0 }
     }
 
@@ -90,7 +93,8 @@ impl Pacing for ThreadPacing {
             // The last round's writes to segments start before the thread sleeps.
             tokio::task::yield_now().await;
             sleep(self.delay() / 2);
-            let (halfway, rest) = (self.commit.arrived_bytes(), self.delay());
+            let halfway = self.commit.arrived_bytes();
+            let rest = self.delay();
             if !rest.is_zero() {
                 sleep(rest);
                 self.pacer.on_waited(self.commit.arrived_bytes() > halfway, self.origin.elapsed());

@@ -58,8 +58,11 @@ impl Workers {
     /// # Errors
     /// Fails if the process is out of threads or file descriptors.
     pub fn start(count: usize) -> io::Result<(Self, WorkerThreads)> {
-        let (stop, tuning) = (CancellationToken::new(), Arc::default());
-        let (mut handles, mut activities, mut threads) = (Vec::new(), Vec::new(), Vec::new());
+        let stop = CancellationToken::new();
+        let tuning = Arc::default();
+        let mut handles = Vec::new();
+        let mut activities = Vec::new();
+        let mut threads = Vec::new();
         for number in 0..count.max(1) {
             let activity = Arc::default();
             let runtime = Builder::new_current_thread()
@@ -138,7 +141,8 @@ impl Workers {
     /// Spawns a future on runtime `worker`, modulo the runtime count. The future must create its own runtime-bound
     /// resources (sockets, timers).
     pub fn spawn_on(&self, worker: usize, future: impl Future<Output = ()> + Send + 'static) {
-        let (activity, future) = (self.activity(worker), Box::pin(future));
+        let activity = self.activity(worker);
+        let future = Box::pin(future);
         self.spawn_connection(worker, async move { activity.turns.measure(future).await });
     }
 

@@ -64,8 +64,10 @@ struct Checker<'a> {
 impl<'a> Checker<'a> {
     fn compare(&mut self, reader_id: Id, writer_id: Id) -> Checked {
         self.steps.take(1)?;
-        let (readers, writers) = (self.readers, self.writers);
-        let (reader, writer) = (&readers[reader_id], &writers[writer_id]);
+        let readers = self.readers;
+        let writers = self.writers;
+        let reader = &readers[reader_id];
+        let writer = &writers[writer_id];
         match (&reader.shape, &writer.shape) {
             (_, Shape::Union(branches)) => branches.iter().try_for_each(|&branch| self.compare(reader_id, branch)),
             (Shape::Union(branches), _) => self.any_branch(branches, writer_id),
@@ -104,7 +106,8 @@ impl<'a> Checker<'a> {
     }
 
     fn any_branch(&mut self, branches: &[Id], writer_id: Id) -> Checked {
-        let (readers, writers) = (self.readers, self.writers);
+        let readers = self.readers;
+        let writers = self.writers;
         let writer = &writers[writer_id];
         let before = self.problems.len();
         for &branch in branches {
@@ -125,8 +128,10 @@ impl<'a> Checker<'a> {
     }
 
     fn named(&mut self, reader_id: Id, writer_id: Id) -> Checked {
-        let (readers, writers) = (self.readers, self.writers);
-        let (reader, writer) = (&readers[reader_id], &writers[writer_id]);
+        let readers = self.readers;
+        let writers = self.writers;
+        let reader = &readers[reader_id];
+        let writer = &writers[writer_id];
         match self.verdicts.get(&(reader_id, writer_id)) {
             Some(true) => return Ok(()),
             Some(false) => return self.report(format_args!("the reader's {reader} cannot read the writer's {writer}")),

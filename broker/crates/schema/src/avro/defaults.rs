@@ -32,7 +32,8 @@ pub(super) fn check(
     match (Checker { types, owner, steps }).fits(id, default) {
         Ok(true) => Ok(()),
         Ok(false) => {
-            let (kind, expected) = (default.kind(), &types[id]);
+            let kind = default.kind();
+            let expected = &types[id];
             Err(format!("the default is {kind} that does not fit the field's {expected}; correct or remove it"))
         }
         Err(error) => Err(format!("{error}; simplify the default")),

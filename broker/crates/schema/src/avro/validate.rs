@@ -44,7 +44,8 @@ impl Validator<'_> {
             Shape::Array(item) => self.blocks(*item, false, Fault::deeper(depth)?),
             Shape::Map(value) => self.blocks(*value, true, Fault::deeper(depth)?),
             Shape::Record(record) => {
-                let (depth, before) = (Fault::deeper(depth)?, self.input.len());
+                let depth = Fault::deeper(depth)?;
+                let before = self.input.len();
                 for field in &record.fields {
                     self.value(field.type_id, depth).map_err(|fault| fault.in_field(&field.name))?;
                 }

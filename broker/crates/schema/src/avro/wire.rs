@@ -98,7 +98,8 @@ impl<'a> Input<'a> {
     }
 
     fn zigzag(&mut self, bits: u32) -> Result<i64, Fault> {
-        let (mut value, mut shift) = (0, 0);
+        let mut value = 0;
+        let mut shift = 0;
         loop {
             let [byte] = self.array()?;
             if bits - shift < 8 && byte >> (bits - shift) != 0 {

@@ -108,7 +108,8 @@ impl<'a> Check<'a> {
 
     /// Compares two nodes without reporting their problems.
     fn fits(&mut self, writer: &'a Node, reader: &'a Node) -> Checked<bool> {
-        let (on_trial, failures) = (std::mem::replace(&mut self.on_trial, true), self.failures);
+        let on_trial = std::mem::replace(&mut self.on_trial, true);
+        let failures = self.failures;
         self.compare(writer, reader)?;
         self.on_trial = on_trial;
         Ok(std::mem::replace(&mut self.failures, failures) == failures)
@@ -120,7 +121,8 @@ impl<'a> Check<'a> {
             return Err(format!("the schemas and their $refs nest deeper than the limit of {MAX_NESTED_NODES} levels"));
         }
         let is_shared = matches!(writer.shape, Shape::Ref(_)) || matches!(reader.shape, Shape::Ref(_));
-        let (writer, reader) = (self.writer.follow(writer), self.reader.follow(reader));
+        let writer = self.writer.follow(writer);
+        let reader = self.reader.follow(reader);
         let pair = [writer, reader].map(std::ptr::from_ref);
         if is_shared && self.compatible.contains(&pair) {
             return Ok(());

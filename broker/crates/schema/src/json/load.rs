@@ -35,7 +35,8 @@ pub(super) fn load(sources: &Sources) -> Loaded<Graph> {
         Document::Number(_) | Document::String(_) | Document::Array(_) => Shape::Any.into(),
         _ => loader.node(&root)?,
     };
-    let (mut targets, mut loaded) = (Vec::new(), 0);
+    let mut targets = Vec::new();
+    let mut loaded = 0;
     while let Some(target) = loader.resolver.target(targets.len()) {
         let weight = target.value.weight();
         loaded += weight;

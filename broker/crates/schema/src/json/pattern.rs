@@ -58,7 +58,8 @@ impl<'a> Scanner<'a> {
     }
 
     fn pattern(&mut self) -> Checked<()> {
-        let (mut open_groups, mut can_repeat) = (0_usize, false);
+        let mut open_groups = 0_usize;
+        let mut can_repeat = false;
         while let Some(next) = self.next() {
             match next {
                 '(' => open_groups += usize::from(self.opens_group()?),
@@ -105,7 +106,8 @@ impl<'a> Scanner<'a> {
 
     /// Reads what follows a `[`. Classes nest, and a `]` at the start of one is a character.
     fn class(&mut self) -> Checked<()> {
-        let (mut depth, mut at_start) = (1_usize, true);
+        let mut depth = 1_usize;
+        let mut at_start = true;
         while depth > 0 {
             if at_start {
                 self.take("^");

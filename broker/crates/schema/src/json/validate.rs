@@ -125,7 +125,8 @@ fn describe(error: &ValidationError<'_>, value: &Value) -> InvalidValue {
     };
     let pointer = error.instance_path().as_str().split('/').skip(1);
     let segments = pointer.map(|segment| segment.replace("~1", "/").replace("~0", "~"));
-    let (mut field, mut parent) = (String::new(), value);
+    let mut field = String::new();
+    let mut parent = value;
     for segment in segments.chain(property.map(str::to_owned)) {
         if let (Value::Array(_), Ok(index)) = (parent, segment.parse::<usize>()) {
             field.push_str(&format!("[{index}]"));

@@ -23,7 +23,8 @@ pub(super) fn problems<'a>(reader: &'a Names<'a>, writer: &'a Names<'a>) -> Resu
         steps: Steps::default(),
         problems: Vec::new(),
     };
-    let (read, written) = (&reader.root.file, &writer.root.file);
+    let read = &reader.root.file;
+    let written = &writer.root.file;
     if read.package != written.package {
         check.report(|| {
             format!("the reader's package is {:?}, and the writer's is {:?}", read.package, written.package)
@@ -125,7 +126,9 @@ impl<'a> Check<'a> {
             let rival = moved.get(1).or_else(|| others.iter().find(|field| in_oneofs.contains(&field.number)));
             if let (Some(field), Some(rival)) = (moved.first(), rival) {
                 self.report(|| {
-                    let (place, rival, oneof) = (place(scopes, field), &rival.name, &oneof.name);
+                    let place = place(scopes, field);
+                    let rival = &rival.name;
+                    let oneof = &oneof.name;
                     format!(
                         "{place}: the writer can set it together with {rival}, and the reader's oneof {oneof} keeps one"
                     )

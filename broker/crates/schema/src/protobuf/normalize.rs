@@ -17,7 +17,8 @@ type Done = Result<(), InvalidSchema>;
 
 pub(super) fn file(file: &File, names: &Names<'_>) -> Result<File, InvalidSchema> {
     let mut normalizer = Normalizer { names, steps: Steps::default() };
-    let (scope, mut file) = (&file.package, file.clone());
+    let scope = &file.package;
+    let mut file = file.clone();
     for imports in [&mut file.imports, &mut file.public_imports, &mut file.option_imports] {
         imports.sort();
         imports.dedup();

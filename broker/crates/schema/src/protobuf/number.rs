@@ -15,7 +15,8 @@ pub(super) fn normalize(word: &str) -> Option<String> {
         return None;
     }
     let exact = Decimal::parse(digits)?;
-    let (single, double) = (digits.parse::<f32>().ok()?, digits.parse::<f64>().ok()?);
+    let single = digits.parse::<f32>().ok()?;
+    let double = digits.parse::<f64>().ok()?;
     // The narrowest type that keeps the digits decides how the number rounds, unless a suffix names the type.
     let keeps = |shortest: String| Decimal::parse(&shortest).as_ref() == Some(&exact);
     let text = match suffix {

@@ -216,7 +216,8 @@ fn label_and_type(input: &mut Scanner<'_>, word: &str) -> Parsed<(Option<Label>,
         [Label::Optional, Label::Required, Label::Repeated].into_iter().find(|&label| label_name(label) == word);
     let first = if label.is_some() { input.word()? } else { word };
     let kind = field_type(input, first)?;
-    let (is_map, is_proto3) = (matches!(kind, FieldType::Map(..)), input.syntax == Some(Syntax::Proto3));
+    let is_map = matches!(kind, FieldType::Map(..));
+    let is_proto3 = input.syntax == Some(Syntax::Proto3);
     match label {
         Some(Label::Optional | Label::Required) if input.edition() > 0 => {
             Err(input.error(format_args!("editions have no label {word}; remove it, and use features.field_presence")))
@@ -239,7 +240,8 @@ fn field_type(input: &mut Scanner<'_>, word: &str) -> Parsed<FieldType> {
         let word = input.word()?;
         input.nested(|input| field_type(input, word))
     };
-    let (key, value) = (type_after('<')?, type_after(',')?);
+    let key = type_after('<')?;
+    let value = type_after(',')?;
     input.expect('>')?;
     FieldType::map(key, value).ok_or_else(|| input.error("the key of a map must be an integer, a bool or a string"))
 }

@@ -25,7 +25,8 @@ pub(super) struct Request {
 pub(super) async fn get(call: &Call, request: Request) -> Result<Vec<u8>> {
     let queue = call.queue(&request.queue_url).await?;
     call.require(AclOperation::Describe, ResourceType::Group, &queue.name)?;
-    let (names, mut all) = (request.attribute_names.unwrap_or_default(), attributes::describe(call, &queue));
+    let names = request.attribute_names.unwrap_or_default();
+    let mut all = attributes::describe(call, &queue);
     let is_known =
         |name: &str| name == "All" || all.contains_key(name) || COUNTS.contains(&name) || OPTIONAL.contains(&name);
     if let Some(name) = names.iter().find(|name| !is_known(name)) {

@@ -42,7 +42,8 @@ pub(super) struct Create {
 }
 
 pub(super) async fn create(call: &Call, request: Create) -> Result<Vec<u8>> {
-    let (name, attributes) = (&*request.queue_name, request.attributes.unwrap_or_default());
+    let name = &*request.queue_name;
+    let attributes = request.attributes.unwrap_or_default();
     let is_fifo = attributes.get("FifoQueue").is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
     check_name(name, is_fifo)?;
     let wanted = attributes::changes(&attributes, is_fifo)?;
@@ -101,12 +102,14 @@ fn taken(name: &str, by: &str) -> Error {
 
 /// Refuses attributes that an existing queue does not have.
 fn check_same(call: &Call, queue: &Queue, wanted: Changes) -> Result<()> {
-    let (node, image) = (&call.sqs.node, call.sqs.node.image());
+    let node = &call.sqs.node;
+    let image = call.sqs.node.image();
     let mut overrides = queue::overrides(&image, &queue.name);
     overrides.retain(|key, _| !wanted.contains_key(key));
     overrides.extend(wanted.into_iter().filter_map(|(key, value)| Some((key, value?))));
     let Some(changed) = Queue::build(&image, &node.config, &queue.name, &overrides) else { return Ok(()) };
-    let (is, would_be) = (attributes::describe(call, queue), attributes::describe(call, &changed));
+    let is = attributes::describe(call, queue);
+    let would_be = attributes::describe(call, &changed);
     let differing = is.keys().chain(would_be.keys()).find(|name| is.get(*name) != would_be.get(*name));
     differing.map_or(Ok(()), |name| Err(differs(name)))
 }
@@ -189,7 +192,8 @@ async fn create_topic(call: &Call, name: &str, is_fifo: bool, retention: &Change
         return check(result.error_code, result.error_message.as_deref());
     }
     call.sqs.catch_up().await?;
-    let (image, resource) = (call.sqs.node.image(), ConfigResource::topic(name));
+    let image = call.sqs.node.image();
+    let resource = ConfigResource::topic(name);
     let is_own = NEW_TOPIC_CONFIGS.iter().all(|(key, value)| image.configs.value(&resource, key) == Some(value))
         && registry::all(&image).all(|(group, topic)| topic != name || group == name);
     match image.topics.by_name(name).filter(|_| is_own) {

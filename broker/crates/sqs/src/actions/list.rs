@@ -53,7 +53,8 @@ fn page(
     is_wanted: impl Fn(&Queue) -> bool,
 ) -> Result<(Vec<String>, Map<String, serde_json::Value>)> {
     let limit = in_range("MaxResults", request.max_results, 1..=MAX_RESULTS)?.unwrap_or(MAX_RESULTS) as usize;
-    let (prefix, after) = (request.queue_name_prefix.as_deref().unwrap_or_default(), request.next_token.as_deref());
+    let prefix = request.queue_name_prefix.as_deref().unwrap_or_default();
+    let after = request.next_token.as_deref();
     let image = call.sqs.node.image();
     let mut names = BTreeSet::new();
     names.extend(

@@ -72,7 +72,8 @@ pub(super) async fn receive(call: &Call, request: Receive) -> Result<Vec<u8>> {
     let terms = request.terms(call, &queue)?;
     let wait_seconds = in_range("WaitTimeSeconds", request.wait_time_seconds, 0..=20)?;
     let wait = Duration::from_millis(wait_seconds.map_or(queue.sqs.receive_wait_ms, |it| it.unsigned_abs() * 1_000));
-    let (deadline, key) = (Instant::now() + wait, Box::pin(call.sqs.receipt_key()).await?);
+    let deadline = Instant::now() + wait;
+    let key = Box::pin(call.sqs.receipt_key()).await?;
     let receipts = Receipts { key, topic_id: queue.topic_id, queue: &queue.name };
     let mut lease = None;
     for misses in 0.. {
@@ -159,7 +160,8 @@ impl Receive {
         (receipts, holder): (&Receipts<'_>, i64),
         taken: &QueueMessagesResponse,
     ) -> Result<Vec<u8>> {
-        let (partition, mut messages) = (taken.partition, Vec::new());
+        let partition = taken.partition;
+        let mut messages = Vec::new();
         let records = call.decode(taken).await?;
         let mut deliveries = Vec::from_iter(records.iter().zip(&taken.delivered));
         if queue.is_fifo() {

@@ -77,7 +77,8 @@ pub(super) async fn send_batch(call: &Call, Batch { queue_url, mut entries }: Ba
         return Err(INVALID_PARAMETER.because(missing("MessageGroupId").message));
     }
     entries.iter().try_for_each(|entry| entry.check_fifo(&queue))?;
-    let (mut prepared, mut size) = (Vec::new(), 0);
+    let mut prepared = Vec::new();
+    let mut size = 0;
     for entry in entries {
         let body_size = entry.message_body.len();
         let result = entry.prepare(call, &queue);
@@ -100,7 +101,8 @@ async fn open(call: &Call, url: &str) -> Result<Arc<Queue>> {
 
 /// Appends the valid messages. Fails as a whole if the brokers stored none, because few clients look for failed entries.
 async fn store(call: &Call, queue: &Queue, prepared: Vec<Result<(Outgoing, Sent)>>) -> Result<Vec<Result<Sent>>> {
-    let (mut records, mut results) = (Vec::new(), Vec::new());
+    let mut records = Vec::new();
+    let mut results = Vec::new();
     for entry in prepared {
         results.push(entry.map(|(record, sent)| {
             records.push(record);
@@ -205,7 +207,8 @@ impl Message {
     }
 
     fn add_ids(&self, queue: &Queue, record: &mut Outgoing) -> Result<()> {
-        let (group, copy) = (&self.message_group_id, &self.message_deduplication_id);
+        let group = &self.message_group_id;
+        let copy = &self.message_deduplication_id;
         check_token("MessageGroupId", group.as_ref())?;
         check_token("MessageDeduplicationId", copy.as_ref())?;
         if let Some(group) = group {

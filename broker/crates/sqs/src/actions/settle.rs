@@ -82,7 +82,8 @@ async fn settle(call: &Call, queue: &Queue, entries: &[Entry], intent: Intent) -
     call.require_on_queue(AclOperation::Read, queue)?;
     queue.check_writable()?;
     let receipts = Receipts { key: call.sqs.receipt_key().await?, topic_id: queue.topic_id, queue: &queue.name };
-    let (mut changes, mut results) = (Vec::new(), Vec::new());
+    let mut changes = Vec::new();
+    let mut results = Vec::new();
     for entry in entries {
         let handle = &entry.receipt_handle;
         let forged = || {

@@ -37,7 +37,10 @@ pub(super) fn acquire(principal: Option<&str>, usage: u32, store: &[(&CStr, CStr
     let mut mechanisms = sys::gss_OID_set_desc { count: 1, elements: &raw mut oid };
     let mut text = principal.unwrap_or_default().as_bytes().to_vec();
     let mut buffer = sys::gss_buffer_desc { length: text.len(), value: text.as_mut_ptr().cast() };
-    let (mut major, mut minor, mut name, mut credential) = (sys::GSS_S_COMPLETE, 0, null_mut(), null_mut());
+    let mut major = sys::GSS_S_COMPLETE;
+    let mut minor = 0;
+    let mut name = null_mut();
+    let mut credential = null_mut();
     // SAFETY: Each pointer is null where the API allows it, or points to a local that outlives the block and has the
     // stated length. The library copies what it keeps. `name` is released once, which is valid for null too, and `Cred`
     // becomes the only owner of a credential that was acquired.

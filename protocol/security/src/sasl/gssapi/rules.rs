@@ -65,7 +65,9 @@ impl Rewrite {
     fn parse(text: &str) -> Option<Self> {
         let (components, rest) = text.strip_prefix("RULE:[")?.split_once(':')?;
         let (components, (format, mut rest)) = (components.parse().ok()?, rest.split_once(']')?);
-        let (mut filter, mut substitution, mut is_global) = (None, None, false);
+        let mut filter = None;
+        let mut substitution = None;
+        let mut is_global = false;
         if let Some((pattern, after)) = rest.strip_prefix('(').and_then(|rest| rest.split_once(')')) {
             (filter, rest) = (Some(Regex::new(&format!(r"\A(?:{})\z", from_java(pattern))).ok()?), after);
         }

@@ -57,7 +57,8 @@ impl Admin {
     async fn log_starts(&self, selection: &Selection) -> Result<Starts> {
         let mut topics = self.topics(None).await?;
         topics.retain(|topic| selection.has_topic(&topic.name) || topic.name == InternalTopic::ConsumerOffsets.name());
-        let (found, mut starts) = (self.log_bounds(&topics, false).await.0, Starts::new());
+        let found = self.log_bounds(&topics, false).await.0;
+        let mut starts = Starts::new();
         for topic in &topics {
             for index in topic.indexes() {
                 starts.extend(found.get(&topic.name, index).map(|start| ((topic.id.clone(), index), start)));
@@ -120,7 +121,8 @@ impl Admin {
         };
         let mut jobs = Vec::new();
         for description in cluster.topics {
-            let (name, mut partitions) = (description.name.as_str(), Vec::new());
+            let name = description.name.as_str();
+            let mut partitions = Vec::new();
             for (partition, &leader_epoch) in (0..).zip(&description.leader_epochs) {
                 let log = located.get(&(name, partition)).ok_or_else(|| failed(format!("{name} has no offsets")))?;
                 let start = match starts.get(&(description.id.to_string(), partition)) {

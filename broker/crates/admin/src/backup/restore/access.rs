@@ -22,7 +22,8 @@ pub(super) struct Access {
 
 impl Admin {
     pub(super) async fn plan_access(&self, plan: &Plan<'_>) -> Result<Access> {
-        let (options, stored) = (plan.options, &plan.manifest.settings);
+        let options = plan.options;
+        let stored = &plan.manifest.settings;
         let Selection { topics, excluded_topics, skipped } = &options.selection;
         let is_whole = topics.is_empty() && excluded_topics.is_empty();
         let replaces_cluster = is_whole && self.is_unused(plan).await?;
@@ -34,7 +35,8 @@ impl Admin {
         let mut settings =
             Selection { topics: Vec::new(), excluded_topics: Vec::new(), skipped }.filter(stored.clone());
         let selected = options.selection.filter(stored.clone());
-        let (users, acls) = (selected.users() - settings.users(), selected.acls.len() - settings.acls.len());
+        let users = selected.users() - settings.users();
+        let acls = selected.acls.len() - settings.acls.len();
         let keys = selected.access_keys.len() - settings.access_keys.len();
         let warning = (topics.is_empty() && users + keys + acls > 0).then(|| {
             let keys = if keys > 0 { format!(", access keys ({keys})") } else { String::new() };

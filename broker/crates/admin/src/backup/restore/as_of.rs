@@ -38,7 +38,8 @@ type Choice = (Option<PartitionCopy>, Option<String>);
 impl AsOf<'_> {
     /// Returns the topic to restore, and adds to `gaps` what it lacks.
     pub(super) async fn adjust(&self, topic: &TopicCopy, gaps: &mut Vec<String>) -> Result<TopicCopy> {
-        let (topic_id, name) = (topic.description.id, &topic.description.name);
+        let topic_id = topic.description.id;
+        let name = &topic.description.name;
         let old =
             self.previous.and_then(|old| Some((old, old.topics.iter().find(|it| it.description.id == topic_id)?)));
         let pairs = (0..).zip(&topic.partitions).map(|(index, new)| Pair {
@@ -73,7 +74,8 @@ impl AsOf<'_> {
 
     async fn choose(&self, pair: Pair<'_>) -> Result<Choice> {
         let Pair { id, label, new, old } = &pair;
-        let (start, old_start) = (new.start_offset, old.map_or(0, |(_, _, copy)| copy.start_offset));
+        let start = new.start_offset;
+        let old_start = old.map_or(0, |(_, _, copy)| copy.start_offset);
         if let Some((_, _, copy)) = old.filter(|(backup, ..)| backup.time_ms == self.time_ms) {
             let differs = start != old_start || new.is_compacted_after(self.time_ms) || self.has_lost;
             return Ok((differs.then(|| copy.clone()), None));
@@ -86,7 +88,8 @@ impl AsOf<'_> {
             return Ok((None, Some(format!("{deleted}, and no backup before that time has them"))));
         };
         let earlier = if self.has_lost { None } else { self.missing_segments(*id, copy, new).await? };
-        let (previous, end) = (backup.id(), copy.end_offset());
+        let previous = backup.id();
+        let end = copy.end_offset();
         Ok(match earlier {
             Some(earlier)
                 if self.options.include_deleted || self.have_expired(&pair, (backup, topic, copy)).await? =>
@@ -109,7 +112,8 @@ impl AsOf<'_> {
             return Ok(None);
         }
         let first = self.repository.segment_at(id, new, new.start_offset).await?;
-        let (mut segments, mut offset) = (Vec::<Segment>::new(), old.start_offset);
+        let mut segments = Vec::<Segment>::new();
+        let mut offset = old.start_offset;
         while let Some(segment) = self.repository.segment_at(id, old, offset).await? {
             match &first {
                 Some(first) if first.id == segment.id => return Ok(Some(segments)),

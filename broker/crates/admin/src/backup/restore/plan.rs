@@ -44,7 +44,8 @@ impl<'a> Plan<'a> {
         let manifest = repository.manifest(id, options.parallel).await?;
         let time_ms = options.at_ms.unwrap_or(manifest.time_ms);
         if time_ms > manifest.time_ms {
-            let (end, at) = (time_text(manifest.time_ms), time_text(time_ms));
+            let end = time_text(manifest.time_ms);
+            let at = time_text(time_ms);
             return Err(not_found(format!("backup {id} ends at {end}, before {at}; create a backup, or omit --at")));
         }
         let previous = match repository.backups.range(..=id_at(time_ms)).next_back() {
@@ -125,19 +126,24 @@ impl<'a> Plan<'a> {
 
     /// Adds what the previous backup has of the restore point, and finds the gaps.
     async fn go_back(&mut self, repository: &Repository) -> Result<()> {
-        let (previous, time_ms, mut gaps) = (self.previous.as_ref(), self.point.time_ms, Vec::new());
+        let previous = self.previous.as_ref();
+        let time_ms = self.point.time_ms;
+        let mut gaps = Vec::new();
         let between = previous.map_or_else(|| id_at(time_ms), Manifest::id)..self.manifest.id();
         let lost = repository.protected().await?.into_iter().find(|id| between.contains(id));
         if let Some(id) = lost.as_ref().filter(|_| previous.is_none_or(|previous| previous.time_ms != time_ms)) {
             gaps.push(repository.describe_loss(id).await?);
         }
         if let Some(previous) = previous {
-            let (id, absent) = (previous.id(), self.absent(previous.topics.iter().map(|topic| &topic.description)));
+            let id = previous.id();
+            let absent = self.absent(previous.topics.iter().map(|topic| &topic.description));
             gaps.extend(
                 absent.iter().map(|name| format!("topic {name} was deleted before this backup; backup {id} has it")),
             );
         }
-        let (options, has_lost, mut topics) = (self.options, lost.is_some(), Vec::new());
+        let options = self.options;
+        let has_lost = lost.is_some();
+        let mut topics = Vec::new();
         let as_of = AsOf { repository, options, time_ms, backup: &self.manifest, previous, has_lost };
         for topic in self.topics().chain(self.offsets_topic()) {
             topics.push(as_of.adjust(topic, &mut gaps).await?);

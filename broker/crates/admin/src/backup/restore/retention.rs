@@ -60,7 +60,8 @@ impl Retention {
 
     pub(super) fn warnings(&self, options: &RestoreOptions, now_ms: i64) -> Vec<String> {
         let warnings = self.exceeded(now_ms).into_iter().map(|(key, limit, raised)| {
-            let (name, excess) = (&self.name, if key == "retention.ms" { "older than" } else { "beyond" });
+            let name = &self.name;
+            let excess = if key == "retention.ms" { "older than" } else { "beyond" };
             let outcome = match is_chosen(options, key) {
                 true => "retention deletes them when the restore ends".to_owned(),
                 false => format!(

@@ -22,7 +22,9 @@ pub(super) const LOOKAHEAD_WAIT: Duration = Duration::from_millis(250);
 impl Reader<'_> {
     /// Counts the fetch as an idle worker of its queues. Returns `None` if the worker has left, and must take no record.
     pub(super) fn wait_in_queues(&self, opened: &Opened, opens_session: bool) -> Option<Vec<Idle>> {
-        let (cx, params, mut idle) = (self.cx, &self.params, Vec::new());
+        let cx = self.cx;
+        let params = &self.params;
+        let mut idle = Vec::new();
         for (_, opened) in opened {
             let Ok((_, Loaded::Queue(queue))) = opened else { continue };
             if opens_session {
@@ -58,7 +60,8 @@ impl Reader<'_> {
             let Ok((partition, Loaded::Queue(queue))) = opened else { return None };
             (!ends.get(index).is_some_and(|end| queue.is_looking_ahead(*end))).then_some((partition, queue))
         });
-        let (mut queues, holder) = (Vec::from_iter(queues), Holder::of(self.params.member));
+        let mut queues = Vec::from_iter(queues);
+        let holder = Holder::of(self.params.member);
         // Among partitions of equal priority, the session's rotation gives each its turn.
         queues.sort_by_cached_key(|(_, queue)| Reverse(queue.next_priority()));
         let mut acquisitions = Vec::new();

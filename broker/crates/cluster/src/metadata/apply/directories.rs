@@ -56,7 +56,8 @@ impl Parts {
         let location = self.directories.locations().get(&(key.topic.clone(), key.index)).copied();
         let Some(LogLocation { dir_index, newly_created: anew }) = location else { return };
         let Some(dir) = self.directories.open().get(dir_index) else { return };
-        let (known, directory) = (assigned.directory(self.context.node_id), dir.directory_id());
+        let known = assigned.directory(self.context.node_id);
+        let directory = dir.directory_id();
         if !dir.health().is_poisoned() && known.is_some_and(|known| known != directory) {
             let placed = PlacedReplica { topic_id: key.id, partition: key.index, directory, anew };
             // A controller-only node has no receiver, but no replicas either.

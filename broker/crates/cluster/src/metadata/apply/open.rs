@@ -57,7 +57,8 @@ impl Parts {
                 listener: Arc::new(NoListener),
             };
             let requests = to_open.iter().map(|(key, config, _)| (PartitionKey::clone(key), request(key, config)));
-            let (dir, now_ms) = (&self.directories.open()[dir_index], self.clock.wall_ms());
+            let dir = &self.directories.open()[dir_index];
+            let now_ms = self.clock.wall_ms();
             self.opener.open_logs((dir_index, dir), requests.collect(), now_ms, self.offload);
             for (key, config, since) in to_open {
                 let Some(mut log) = self.opener.take(key) else {
@@ -144,7 +145,8 @@ impl Parts {
                 tracing::error!(topic = %key.topic, partition = key.index, %error, "partition is offline: failed to open its log");
                 if !error.is_transient() {
                     // Notify the controller so that another replica can lead.
-                    let (topic_id, partition) = (key.id, key.index);
+                    let topic_id = key.id;
+                    let partition = key.index;
                     let lost = PlacedReplica { topic_id, partition, directory: LOST_DIRECTORY, anew: false };
                     // A controller-only node has no receiver, but no replicas either.
                     self.misplaced.send(lost).ok();

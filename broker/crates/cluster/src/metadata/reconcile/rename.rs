@@ -98,7 +98,8 @@ impl Reconciler {
             batches.entry((id, folder.clone(), home.dir_index, retry)).or_default().push(index);
         }
         for ((id, from, dir_index, retry), mut indexes) in batches {
-            let (dir, to) = (&self.directories.open()[dir_index], next_name(id));
+            let dir = &self.directories.open()[dir_index];
+            let to = next_name(id);
             // After a failure the topic may have returned to the folder's name.
             if from == to && to == final_name(id) {
                 for index in
@@ -131,7 +132,8 @@ impl Reconciler {
     /// Makes the replicas whose folder vanished under an earlier name report their loss. Call it at start-up.
     pub(super) fn rename_vanished(&self, image: &MetadataImage, is_found: impl Fn(&ReplicaName) -> bool) {
         for deletion in image.topics.deletions().iter() {
-            let (name, hidden) = (&deletion.current_name, hidden(deletion.topic_id));
+            let name = &deletion.current_name;
+            let hidden = hidden(deletion.topic_id);
             let count = image.topics.any_by_name(name).map_or(0, |topic| topic.partition_count());
             let assigned = (0..count).filter(|index| self.assignment(image, name, *index).is_some());
             for index in assigned.filter(|index| !is_found(&(name.clone(), *index))) {

@@ -23,7 +23,8 @@ pub(super) enum Step {
 }
 
 pub(super) fn next(log: &impl ReplicaLog, copy: &impl ReplicaLog) -> Step {
-    let (start, end) = (log.start(), copy.end());
+    let start = log.start();
+    let end = copy.end();
     let is_empty = copy.start() == end;
     if is_empty && end != start || end < start {
         return Step::StartOver(start);

@@ -59,7 +59,8 @@ struct Attempt<'a> {
 }
 
 pub(super) async fn run(repairer: &SegmentRepairer, partition: &Arc<Partition>, assigned: PartitionImage) -> Outcome {
-    let (sources, orders) = (Sources::new(repairer, partition, assigned), partition.take_repair_orders());
+    let sources = Sources::new(repairer, partition, assigned);
+    let orders = partition.take_repair_orders();
     let mut attempt =
         Attempt { repairer, partition, log: partition.log(), sources, orders, outcome: Outcome::default() };
     let result = attempt.repair_all().await;
@@ -70,7 +71,8 @@ pub(super) async fn run(repairer: &SegmentRepairer, partition: &Arc<Partition>, 
         log_limited!(partition.log_limiter, error, ?partition, error, "cannot repair the replica yet; retrying");
     }
     if !status.lost.is_empty() && status.lost != partition.repair_status().lost {
-        let (first, last) = (status.lost[0].start, status.lost[0].end - 1);
+        let first = status.lost[0].start;
+        let last = status.lost[0].end - 1;
         tracing::error!(
             ?partition,
             first,
@@ -160,7 +162,8 @@ impl Attempt<'_> {
     }
 
     async fn fill_holes(&mut self, segment: i64) -> Result<(), RepairError> {
-        let (mut repair, mut skipped) = (self.begin(segment).await?, Vec::new());
+        let mut repair = self.begin(segment).await?;
+        let mut skipped = Vec::new();
         loop {
             let hole;
             (repair, hole) = self.on_repair(repair, SegmentRepair::keep_intact).await?;
@@ -289,7 +292,8 @@ impl Attempt<'_> {
     }
 
     async fn on_log<T: Send + 'static>(&self, work: impl FnOnce(Arc<Log>, i64) -> T + Send + 'static) -> T {
-        let (log, now_ms) = (self.log.clone(), self.repairer.clock.wall_ms());
+        let log = self.log.clone();
+        let now_ms = self.repairer.clock.wall_ms();
         self.repairer.offload.run(move || work(log, now_ms)).await
     }
 
@@ -308,7 +312,8 @@ impl Attempt<'_> {
 /// A source that is behind may have values whose tombstones are gone here, so those come first. One that is ahead may
 /// lack tombstones, so the values before them go first.
 fn dependent_segments(segments: &[Range<i64>], damaged: &Range<i64>, own_dirty: i64, source_dirty: i64) -> Vec<i64> {
-    let (low, high) = (own_dirty.min(source_dirty), own_dirty.max(source_dirty));
+    let low = own_dirty.min(source_dirty);
+    let high = own_dirty.max(source_dirty);
     let differs = |segment: &Range<i64>| segment.start.max(low) < segment.end.min(high);
     let starts = segments.iter().map(|segment| segment.start);
     if source_dirty < own_dirty && damaged.start < own_dirty {

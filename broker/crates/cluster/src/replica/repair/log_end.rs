@@ -56,7 +56,8 @@ impl SegmentRepairer {
     /// Checks the last batches, and completes the logs of eligible replicas. The broker must still be fenced.
     pub fn restore_uncertain_ends(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            let (silent, progress) = (&Silent::default(), &Notify::new());
+            let silent = &Silent::default();
+            let progress = &Notify::new();
             let round = stream::iter(self.partitions.all()).for_each_concurrent(MAX_LOGS, |partition| async move {
                 let Some(assigned) = self.assignment_of(&partition) else { return };
                 if let Some(from) = partition.log().unconfirmed_from() {
@@ -166,7 +167,8 @@ impl SegmentRepairer {
         progress: &Notify,
     ) -> RestoreStep {
         let mut restore = Restore::new(self.node_id, stage, partition.opened_end());
-        let (mut copied, mut advance) = (None, Advance::default());
+        let mut copied = None;
+        let mut advance = Advance::default();
         let without_peers = |restore: &mut Restore| restore.next_step(assigned, own_end(partition), &[]).0;
         let step = loop {
             if !restore.is_needed(assigned) || partition.is_leader() || partition.is_failed() || partition.is_stalled()
@@ -192,7 +194,8 @@ impl SegmentRepairer {
                 partition.wait_durable_below(end).await;
                 break step;
             };
-            let (target, now_ms) = (partition.clone(), self.clock.wall_ms());
+            let target = partition.clone();
+            let now_ms = self.clock.wall_ms();
             let append = move || {
                 target.append_restored(
                     end,

@@ -94,8 +94,10 @@ impl<'a> Sources<'a> {
     }
 
     async fn ask(&self, sources: Vec<Source>, offset: i64, failures: &mut BTreeMap<Source, String>) -> Found {
-        let (mut unasked, mut reads) = (sources.into_iter(), FuturesUnordered::new());
-        let (mut deleted_until, mut missing_until) = (offset, i64::MAX);
+        let mut unasked = sources.into_iter();
+        let mut reads = FuturesUnordered::new();
+        let mut deleted_until = offset;
+        let mut missing_until = i64::MAX;
         loop {
             if let Some(source) = unasked.next() {
                 reads.push(async move { (source, self.read(source, offset).await) });

@@ -116,7 +116,8 @@ impl Scrubber {
             dir.checkpoint.lock().started_ms = Some(self.parts.clock.wall_ms());
         }
         let mut scanner = Scanner::new(self, None);
-        let (mut saved_at, mut save_delay) = (self.now(), MIN_DELAY);
+        let mut saved_at = self.now();
+        let mut save_delay = MIN_DELAY;
         for id in self.replicas_in(dir).into_iter().filter(|id| Some(*id) >= first) {
             let position = resumed.as_ref().filter(|_| Some(id) == first);
             let mut scan = Scan::new(id, position.map_or(0..i64::MAX, |position| position.offsets.clone()));
@@ -148,8 +149,10 @@ impl Scrubber {
     async fn revisit_findings(&self, dir: &Directory) {
         let mut delay = MIN_DELAY;
         loop {
-            let (findings, start) = (self.findings_in(dir), self.now());
-            let (mut scanner, mut has_advanced) = (Scanner::new(self, None), false);
+            let findings = self.findings_in(dir);
+            let start = self.now();
+            let mut scanner = Scanner::new(self, None);
+            let mut has_advanced = false;
             for (id, finding) in &findings {
                 self.wait_usable(dir).await;
                 let next = scanner.revisit(*id, finding).await;

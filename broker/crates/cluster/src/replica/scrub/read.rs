@@ -121,7 +121,8 @@ impl Scrubber {
         offsets: Range<i64>,
         max_bytes: u64,
     ) -> Result<Chunk, ScrubError> {
-        let (dir, partition) = (self.directory_of(partition)?, partition.clone());
+        let dir = self.directory_of(partition)?;
+        let partition = partition.clone();
         let chunk = dir.run(move || read_chunk(&partition, offsets, max_bytes)).await??;
         self.checked_bytes.fetch_add(chunk.listing.bytes.cast_unsigned(), Ordering::Relaxed);
         Ok(chunk)

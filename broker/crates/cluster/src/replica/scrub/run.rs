@@ -103,7 +103,8 @@ impl Scrubber {
     }
 
     async fn verify_directory(&self, run: &Run, dir: &Directory, ids: &[ReplicaId]) {
-        let (mut scanner, mut open) = (Scanner::new(self, Some(run)), BTreeMap::new());
+        let mut scanner = Scanner::new(self, Some(run));
+        let mut open = BTreeMap::new();
         for id in ids {
             open.extend(self.check_files(*id).await.map(|finding| (*id, finding)));
         }
@@ -129,7 +130,8 @@ impl Scrubber {
 
     /// Revisits findings until they are gone, need an operator, or have not moved for [`RETRY_TIMEOUT`].
     async fn resolve(&self, run: &Run, open: &mut BTreeMap<ReplicaId, Finding>) {
-        let (mut advanced_at, mut backoff) = (self.now(), BACKOFF);
+        let mut advanced_at = self.now();
+        let mut backoff = BACKOFF;
         let mut may_resolve = !open.is_empty();
         while may_resolve && self.now() < advanced_at + RETRY_TIMEOUT {
             sleep(backoff.next_delay()).await;

@@ -179,7 +179,8 @@ impl<'a> Scanner<'a> {
     ) -> Result<Option<FindingKind>, ScrubError> {
         let epoch = self.scrubber.in_sync_epoch(partition);
         let chunk = self.scrubber.read(partition, scan.offsets.clone(), self.chunk_bytes()).await?;
-        let (mut local, previous) = (chunk.listing, scan.previous.take());
+        let mut local = chunk.listing;
+        let previous = scan.previous.take();
         // A batch before a gap may belong in that gap.
         let has_gap = local.batches.first().is_none_or(|first| first.base_offset > local.start_offset);
         if let Some(previous) = previous.filter(|_| has_gap && local.start_offset == scan.offsets.start) {
@@ -233,7 +234,9 @@ impl<'a> Scanner<'a> {
             max_bytes: self.chunk_bytes().cast_signed(),
             ..ScrubRequest::new(Operation::ListBatches)
         };
-        let (mut listings, mut failure, mut is_confirmed) = (BTreeMap::new(), None, false);
+        let mut listings = BTreeMap::new();
+        let mut failure = None;
+        let mut is_confirmed = false;
         for peer in &peers {
             match self.fetch_listing(*peer, request.clone()).await {
                 Ok(listing) => {

@@ -37,7 +37,8 @@ impl Scrubber {
                     && selection.contains(id)
                     && self.partition(id).is_none()
                 {
-                    let (topic, unchecked) = (topic.name.to_string(), Some(ScrubError::Offline.to_string()));
+                    let topic = topic.name.to_string();
+                    let unchecked = Some(ScrubError::Offline.to_string());
                     replicas.push(ReplicaStatus { topic, partition: index, unchecked, ..Default::default() });
                 }
             }

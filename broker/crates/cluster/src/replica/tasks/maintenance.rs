@@ -24,7 +24,9 @@ fn interval(parts: &TaskParts) -> Duration {
 pub(super) async fn run(parts: TaskParts, dir: Arc<LogDir>) {
     let log_limiter = Arc::new(SharedLogLimiter::default());
     let run_once = || {
-        let (work, dir, log_limiter) = (parts.clone(), dir.clone(), log_limiter.clone());
+        let work = parts.clone();
+        let dir = dir.clone();
+        let log_limiter = log_limiter.clone();
         parts.offload.run(move || maintain(&work, &dir, &log_limiter))
     };
     parts.every(interval(&parts), interval(&parts), run_once).await;

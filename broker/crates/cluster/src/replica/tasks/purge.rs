@@ -33,7 +33,8 @@ pub async fn run(parts: TaskParts, applied: AppliedMetadata, directories: Arc<Di
     let mut images = applied.watch();
     while images.wait_for(|image| image.topics.deletions().recoverable().next().is_some()).await.is_ok() {
         sleep(INTERVAL).await;
-        let (image, now_ms) = (applied.image(), parts.clock.deletion_ms());
+        let image = applied.image();
+        let now_ms = parts.clock.deletion_ms();
         if parts.controller.status().leader == Some(node_id) {
             let mut deletions = oldest(&image);
             let surplus: Vec<_> =
@@ -46,7 +47,8 @@ pub async fn run(parts: TaskParts, applied: AppliedMetadata, directories: Arc<Di
         for dir in
             directories.open().iter().filter(|dir| !dir.health().is_poisoned() && !dir.health().stall().is_stalled())
         {
-            let (disk, metadata) = (dir.clone(), image.clone());
+            let disk = dir.clone();
+            let metadata = image.clone();
             let choose = move || {
                 covering(&oldest(&metadata), |it| size_in(&disk, &metadata, it), disk.health().shortfall())
                     .into_iter()

@@ -8,7 +8,8 @@ use super::TaskParts;
 
 pub(super) async fn run(parts: TaskParts) {
     let config = parts.config.current();
-    let (delay, interval) = (config.log.initial_task_delay, config.log.retention_check_interval);
+    let delay = config.log.initial_task_delay;
+    let interval = config.log.retention_check_interval;
     parts.every(delay, interval, || run_once(&parts)).await;
 }
 
@@ -23,7 +24,8 @@ async fn run_once(parts: &TaskParts) {
 fn retain(parts: &TaskParts) -> (usize, u64) {
     let deletion_ms = parts.clock.retention_ms();
     let now_ms = deletion_ms.unwrap_or_else(|| parts.clock.wall_ms());
-    let (mut segments, mut bytes) = (0, 0);
+    let mut segments = 0;
+    let mut bytes = 0;
     for partition in parts.responsive_partitions() {
         if parts.stopping() {
             break;

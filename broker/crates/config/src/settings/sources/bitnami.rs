@@ -42,7 +42,8 @@ fn jaas_entry(module: &str, login: Option<&User>, users: &[User]) -> String {
 impl Sources {
     /// Returns the content of the file that `VARIABLE_FILE` names, or else the variable's value.
     pub(super) fn variable_or_file(&mut self, variable: &str) -> Option<String> {
-        let (value, file_variable) = (self.claim(variable), format!("{variable}_FILE"));
+        let value = self.claim(variable);
+        let file_variable = format!("{variable}_FILE");
         match self.claim(&file_variable) {
             Some(path) => self.read_secret(&file_variable, Path::new(&path)),
             None => value,

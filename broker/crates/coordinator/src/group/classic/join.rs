@@ -148,7 +148,8 @@ impl Group {
         match self.state {
             GroupState::Stable if self.elect_protocol() == self.protocol => {
                 cx.write(self.to_record(|member| member.assignment.clone()));
-                let (group, member) = (self.id.clone(), new.clone());
+                let group = self.id.clone();
+                let member = new.clone();
                 let skips_assignment = request.supports_skip_assignment;
                 cx.effects.written = Some(Written::Replaced { group, member, before, call, skips_assignment });
             }

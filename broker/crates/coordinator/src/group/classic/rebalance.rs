@@ -173,7 +173,8 @@ impl Group {
     pub(super) fn assign(&mut self, cx: &mut EventContext<'_>, assignments: &Assignments) {
         debug_assert_eq!(self.assigned, Some(self.generation), "members get only a stored assignment");
         let group = self.id.clone();
-        let (protocol_type, protocol) = (self.protocol_type.clone(), self.protocol.clone());
+        let protocol_type = self.protocol_type.clone();
+        let protocol = self.protocol.clone();
         for id in self.member_ids() {
             let Some(member) = self.member_mut(&id) else { continue };
             member.assignment = assignments.get(&id).cloned().unwrap_or_default();

@@ -106,7 +106,8 @@ impl ConsumerGroup {
     ) -> Result<(), GroupError> {
         let (subscriber, classic, current) =
             self.classic_member(&request.member, request.instance.as_ref(), request.generation)?;
-        let (id, member) = (own(&request.group), own(&request.member));
+        let id = own(&request.group);
+        let member = own(&request.member);
         cx.reset_consumer_session(&id, &member, millis(classic.session_timeout_ms));
         let must_rejoin = match current.state {
             _ if current.epoch < self.epoch => true,
@@ -138,7 +139,8 @@ impl ConsumerGroup {
         if differs(&request.protocol_type, CONSUMER) || differs(&request.protocol, &first.name) {
             return Err(GroupError::InconsistentProtocol);
         }
-        let (id, member) = (own(&request.group), own(&request.member));
+        let id = own(&request.group);
+        let member = own(&request.member);
         // A revoking member has already rejoined for this epoch, and rejoins again once it has revoked.
         // A rejoin gains nothing while the next assignment is still to come.
         if current.epoch < self.assignment_epoch && current.state != MemberState::Revoking {

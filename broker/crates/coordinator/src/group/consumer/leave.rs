@@ -25,7 +25,8 @@ impl ConsumerGroup {
         request: &ConsumerLeave,
     ) -> Result<HeartbeatResult, GroupError> {
         self.check_identity(&request.member, request.instance.as_ref())?;
-        let (id, member) = (own(&request.group), own(&request.member));
+        let id = own(&request.group);
+        let member = own(&request.member);
         let epoch = if request.is_temporary {
             // The static member keeps its partitions until its session expires.
             let mut current = self.current_assignment(&member);

@@ -65,8 +65,10 @@ fn next_assignment(
     owned: Option<&Partitions>,
     is_taken: impl Fn(Uuid, i32) -> bool,
 ) -> CurrentAssignment {
-    let (mut assigned, mut revoking) = (Partitions::new(), Partitions::new());
-    let (mut added, mut has_unreleased) = (Partitions::new(), false);
+    let mut assigned = Partitions::new();
+    let mut revoking = Partitions::new();
+    let mut added = Partitions::new();
+    let mut has_unreleased = false;
     let none = BTreeSet::new();
     let topics: BTreeSet<&Uuid> = goal.target.keys().chain(current.assigned.keys()).collect();
     for topic in topics {

@@ -109,7 +109,8 @@ fn write_value(message: &impl Versioned) -> Result<Bytes, RecordError> {
 }
 
 fn write_target(tasks: &Tasks) -> Result<Bytes, RecordError> {
-    let (active_tasks, standby_tasks) = (encode(&tasks.active), encode(&tasks.standby));
+    let active_tasks = encode(&tasks.active);
+    let standby_tasks = encode(&tasks.standby);
     write_value(&TargetValue { active_tasks, standby_tasks, warmup_tasks: Vec::new() })
 }
 

@@ -99,7 +99,8 @@ impl GroupShard {
             Err(error) => return cx.reject_join(call, error, &ByteString::new()),
         };
         // The member must send SyncGroup within its rebalance timeout.
-        let (id, member) = (own(&request.group), own(&heartbeat.member));
+        let id = own(&request.group);
+        let member = own(&heartbeat.member);
         cx.set_timer(GroupTimer::Rebalance(id.clone(), member.clone()), millis(request.rebalance_timeout_ms));
         if let Some(group) = self.consumers.get_mut(&id) {
             group.expect_sync(member.clone());

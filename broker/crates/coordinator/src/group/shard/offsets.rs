@@ -88,7 +88,8 @@ impl GroupShard {
             expire_ms,
             topic_id: topic.topic_id,
         };
-        let (group, topic) = (group.clone(), name.clone());
+        let group = group.clone();
+        let topic = name.clone();
         cx.counts.commits = cx.counts.commits.saturating_add(1);
         cx.write(GroupRecord::Offset { group, topic, partition: offset.partition, value: Some(value) });
         Ok(())
@@ -123,7 +124,8 @@ impl GroupShard {
             match topics.last_mut().filter(|last| last.topic == *topic) {
                 Some(last) => last.offsets.push(offset),
                 None => {
-                    let (topic, topic_id) = (topic.clone(), known.topic_id);
+                    let topic = topic.clone();
+                    let topic_id = known.topic_id;
                     topics.push(FetchedTopic { topic, topic_id, offsets: vec![offset] });
                 }
             }
@@ -193,7 +195,8 @@ impl GroupShard {
         topics: &[(ByteString, Vec<i32>)],
     ) {
         let outcomes = self.offsets_in_use(id, topics).map(|in_use| {
-            let (group, mut deleted) = (own(id), BTreeSet::new());
+            let group = own(id);
+            let mut deleted = BTreeSet::new();
             let delete = |(topic, partitions): &(ByteString, Vec<i32>)| {
                 let used = in_use(topic).then_some(GroupError::SubscribedToTopic);
                 for partition in partitions.iter().filter(|_| used.is_none()) {

@@ -49,7 +49,8 @@ impl GroupShard {
 
     /// Moves one group's offsets. Returns false if an open transaction keeps one under its old name as well.
     fn move_offsets(&self, cx: &mut EventContext<'_>, group: &ByteString) -> bool {
-        let (mut copies, mut sources) = (BTreeMap::new(), Vec::new());
+        let mut copies = BTreeMap::new();
+        let mut sources = Vec::new();
         for (topic, partitions) in self.offsets.for_group(group).into_iter().flatten() {
             for (&partition, committed) in partitions {
                 let Some(deletion) = renamed(self.metadata.topics.deletions(), topic, &committed.value) else {

@@ -165,7 +165,8 @@ impl ShareGroup {
         image: &Arc<MetadataImage>,
     ) -> Result<HeartbeatEffects, GroupError> {
         let id = own(&request.member);
-        let (before, previous) = (self.members.get(&id), self.assignment(&id));
+        let before = self.members.get(&id);
+        let previous = self.assignment(&id);
         let joins = request.epoch == 0;
         if !joins {
             before.ok_or(GroupError::UnknownMember)?;
@@ -198,7 +199,8 @@ impl ShareGroup {
         {
             let mut members = self.members.clone();
             members.insert(id.clone(), updated.clone());
-            let (subscribed, image) = (subscribed.clone(), image.clone());
+            let subscribed = subscribed.clone();
+            let image = image.clone();
             let assign = move || compute(&members, &subscribed.ready, &image);
             match turn {
                 Turn::Inline => target = Target::new(epoch, assign()),

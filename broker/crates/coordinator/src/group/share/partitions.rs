@@ -118,8 +118,10 @@ impl ShareGroup {
         names: impl Iterator<Item = &'a ByteString>,
         image: &MetadataImage,
     ) -> SubscribedPartitions {
-        let (mut ready, mut missing) = (Partitions::new(), Partitions::new());
-        let (queue, mut open) = (GroupQueue::of(image, group), BTreeSet::new());
+        let mut ready = Partitions::new();
+        let mut missing = Partitions::new();
+        let queue = GroupQueue::of(image, group);
+        let mut open = BTreeSet::new();
         for topic in names.filter_map(|name| image.topics.by_name(name)) {
             // The first single active consumer would otherwise take all partitions.
             if !queue.single_active_consumer && (!queue.is_plain() || TopicQueue::of(image, &topic.name).is_some()) {

@@ -71,7 +71,8 @@ pub(super) fn assign(
         let selected = subtopologies.iter().filter(|(_, tasks)| tasks.is_stateful == is_stateful);
         selected.flat_map(|(id, tasks)| (0..tasks.count).map(|partition| (id.clone(), partition))).collect()
     };
-    let (stateful, mut placement) = (tasks(true), Placement::new(members));
+    let stateful = tasks(true);
+    let mut placement = Placement::new(members);
     placement.place_active(stateful.clone());
     placement.place_active(tasks(false));
     placement.place_standbys(&stateful, standby_replicas.min(placement.members_of.len() - 1));
@@ -80,7 +81,9 @@ pub(super) fn assign(
 
 impl<'a> Placement<'a> {
     fn new(members: &'a [MemberSpec<'a>]) -> Self {
-        let (mut processes, mut process_of, mut members_of) = (BTreeMap::new(), Vec::new(), Vec::new());
+        let mut processes = BTreeMap::new();
+        let mut process_of = Vec::new();
+        let mut members_of = Vec::new();
         let mut state_holders: BTreeMap<TaskId, Vec<_>> = BTreeMap::new();
         for (index, member) in members.iter().enumerate() {
             let process = *processes.entry(member.process).or_insert(members_of.len());
@@ -95,7 +98,8 @@ impl<'a> Placement<'a> {
             }
         }
         state_holders.values_mut().for_each(|holders| holders.sort_unstable());
-        let (process_load, result) = (vec![0; members_of.len()], vec![Tasks::default(); members.len()]);
+        let process_load = vec![0; members_of.len()];
+        let result = vec![Tasks::default(); members.len()];
         Self {
             members,
             process_of,
@@ -130,7 +134,8 @@ impl<'a> Placement<'a> {
 
     /// Places a copy of a task. The first copy is the active one.
     fn place(&mut self, task: &TaskId, member: usize) {
-        let (owners, tasks) = (self.owners.entry(task.clone()).or_default(), &mut self.result[member]);
+        let owners = self.owners.entry(task.clone()).or_default();
+        let tasks = &mut self.result[member];
         let role = if owners.is_empty() { &mut tasks.active } else { &mut tasks.standby };
         role.insert(task.clone());
         owners.push(member);
@@ -139,8 +144,10 @@ impl<'a> Placement<'a> {
     }
 
     fn quota(&self, new_tasks: usize) -> Quota {
-        let (total, count) = (self.owners.len() + new_tasks, self.members.len());
-        let (base, spare) = (total / count, total % count);
+        let total = self.owners.len() + new_tasks;
+        let count = self.members.len();
+        let base = total / count;
+        let spare = total % count;
         let spare_by_process = self.members_of.iter().map(|members| (spare * members.len()).div_ceil(count)).collect();
         let mut quota = Quota { base, spare, spare_by_process };
         (0..count).for_each(|member| self.charge(&mut quota, member));
@@ -237,7 +244,8 @@ impl<'a> Placement<'a> {
 
     /// Spreads the standbys of each member's tasks, so that the others can take them over without losing balance.
     fn best_standby(&self, task: &TaskId) -> Option<usize> {
-        let (owners, count) = (self.owners.get(task)?, self.members.len());
+        let owners = self.owners.get(task)?;
+        let count = self.members.len();
         let active = *owners.first()?;
         let cost = |member| Some((self.tags_shared_with(owners, member)?, self.load(member)));
         let lowest = (0..count).filter_map(cost).min()?;

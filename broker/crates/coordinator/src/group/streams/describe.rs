@@ -51,7 +51,8 @@ impl StreamsGroup {
         volatile: &mut VolatileStates,
     ) -> StreamsResult {
         self.members.get(&request.member_id).ok_or(GroupError::UnknownMember)?;
-        let (sent, current) = (request.topology_epoch, self.topology.epoch);
+        let sent = request.topology_epoch;
+        let current = self.topology.epoch;
         if sent != current {
             let message = format!("The description has topology epoch {sent}, but the group is at {current}.");
             return Err(StreamsError::InvalidRequest(message));
@@ -87,7 +88,8 @@ impl StreamsGroup {
             warmup_tasks: Vec::new(),
         };
         let members = self.members.iter().map(|(id, member)| {
-            let (member, current) = ((**member).clone(), self.assignment(id));
+            let member = (**member).clone();
+            let current = self.assignment(id);
             let offsets = volatile.and_then(|volatile| volatile.task_offsets.get(id)).cloned().unwrap_or_default();
             Member {
                 member_id: id.clone(),

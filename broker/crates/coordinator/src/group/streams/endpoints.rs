@@ -20,7 +20,8 @@ impl StreamsGroup {
         let mut by_endpoint: BTreeMap<_, Tasks> = BTreeMap::new();
         for (id, member) in self.members.iter() {
             let Some(Endpoint { host, port }) = member.user_endpoint.clone() else { continue };
-            let (tasks, current) = (by_endpoint.entry((host, port)).or_default(), self.assignment(id));
+            let tasks = by_endpoint.entry((host, port)).or_default();
+            let current = self.assignment(id);
             tasks.active.extend(current.assigned.active.iter().cloned());
             tasks.standby.extend(current.assigned.standby.iter().cloned());
         }

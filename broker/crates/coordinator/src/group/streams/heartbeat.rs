@@ -53,9 +53,11 @@ impl StreamsGroup {
         image: &MetadataImage,
     ) -> Result<(StreamsResponse, Vec<Change>), StreamsError> {
         let request = &heartbeat.request;
-        let (id, member) = (own(&request.group_id), own(&request.member_id));
+        let id = own(&request.group_id);
+        let member = own(&request.member_id);
         let group = group.map_or_else(Cow::default, Cow::Borrowed);
-        let (was_empty, before) = (group.is_empty(), group.assignment(&member));
+        let was_empty = group.is_empty();
+        let before = group.assignment(&member);
         let had_stopped = request.member_epoch == 0 && group.have_all_left();
         let reported = request.active_tasks.as_ref().zip(request.standby_tasks.as_ref());
         let owned = reported.map(|(active, standby)| Tasks::decode(active, standby));
@@ -119,7 +121,8 @@ impl VolatileState {
     /// Keeps the parts of a heartbeat that are not written to the log.
     pub(super) fn record(&mut self, request: &StreamsGroupHeartbeatRequest) {
         if request.shutdown_application && self.shutdown_requester.is_none() {
-            let (group, member) = (&request.group_id, &request.member_id);
+            let group = &request.group_id;
+            let member = &request.member_id;
             tracing::warn!(%group, %member, "streams group member requested the shutdown of its application");
             self.shutdown_requester = Some(own(member));
         }
@@ -147,7 +150,8 @@ impl Update<'_> {
 
     /// Checks the member's identity and epoch. Returns the static member that it replaces, if any.
     fn admit(&self) -> Result<Option<ByteString>, GroupError> {
-        let (request, group) = (&self.heartbeat.request, &self.group);
+        let request = &self.heartbeat.request;
+        let group = &self.group;
         if request.member_epoch != 0 {
             group.check_identity(request)?;
             let is_valid = group.assignment(&self.member).accepts(request.member_epoch, self.owned.as_ref());
@@ -243,7 +247,8 @@ impl Update<'_> {
         volatile: &VolatileState,
     ) -> Option<&'static str> {
         let now = cx.now;
-        let (settings, group) = (&self.heartbeat.settings, &self.group);
+        let settings = &self.heartbeat.settings;
+        let group = &self.group;
         if group.target_metadata.assignment_epoch >= group.metadata.epoch {
             return None;
         }

@@ -26,7 +26,9 @@ impl StreamsGroup {
         request: &StreamsGroupHeartbeatRequest,
         volatile: &mut VolatileStates,
     ) -> StreamsResult {
-        let (id, member_id, member_epoch) = (own(&request.group_id), own(&request.member_id), request.member_epoch);
+        let id = own(&request.group_id);
+        let member_id = own(&request.member_id);
+        let member_epoch = request.member_epoch;
         self.check_identity(request)?;
         volatile.entry(id.clone()).or_default().record(request);
         if member_epoch == STATIC_LEAVE_EPOCH {

@@ -11,7 +11,8 @@ impl StreamsGroup {
     /// Validates an offset commit. A member needs its current epoch, or an older one if it has run the partitions' tasks
     /// since then. Non-members may commit while the group is empty, or at any time within a transaction.
     pub(in crate::group) fn check_commit(&self, request: &CommitRequest) -> Result<(), GroupError> {
-        let (epoch, is_transactional) = (request.generation, request.transaction.is_some());
+        let epoch = request.generation;
+        let is_transactional = request.transaction.is_some();
         let is_non_member = request.member.is_empty() && request.instance.is_none();
         if epoch < 0 && (self.is_empty() || (is_non_member && is_transactional)) {
             return Ok(());

@@ -9,13 +9,15 @@ use crate::group::state::streams::{CurrentAssignment, Tasks};
 impl StreamsGroup {
     /// Returns the member's next assignment, if it changes. `owned` is `None` if the heartbeat reported no tasks.
     pub fn reconcile(&self, member: &ByteString, owned: Option<&Tasks>) -> Option<CurrentAssignment> {
-        let (current, target_epoch) = (self.assignment(member), self.target_metadata.assignment_epoch);
+        let current = self.assignment(member);
+        let target_epoch = self.target_metadata.assignment_epoch;
         let may_own = |tasks: &Tasks| !tasks.is_empty() && owned.is_none_or(|owned| owned.overlaps(tasks));
         if current.is_reconciled_to(target_epoch) || may_own(&current.revoking) {
             return None;
         }
         let target = self.target(member);
-        let (mut kept, mut revoking) = (Tasks::default(), Tasks::default());
+        let mut kept = Tasks::default();
+        let mut revoking = Tasks::default();
         let Tasks { active, standby } = current.assigned.clone();
         (kept.active, revoking.active) = active.into_iter().partition(|task| target.active.contains(task));
         // A standby that is to become active keeps running until then, because revoking it discards in-memory state.
@@ -56,7 +58,8 @@ impl StreamsGroup {
 
     /// Adds the tasks of `target` that the member can take without breaking the group's invariants.
     fn add_released_tasks(&self, member: &ByteString, mut tasks: Tasks, target: &Tasks) -> Tasks {
-        let (mut active, mut standby) = (&target.active - &tasks.active, &target.standby - &tasks.standby);
+        let mut active = &target.active - &tasks.active;
+        let mut standby = &target.standby - &tasks.standby;
         // As in Kafka, a task whose revocation this heartbeat acknowledges returns with the next one at the earliest.
         let current = self.assignment(member);
         active.retain(|task| !current.revoking.active.contains(task));

@@ -154,7 +154,8 @@ impl<'a> PartitionCounts<'a> {
             let tasks = self.task_count(subtopology);
             self.planned.extend(subtopology.state_changelog_topics.iter().map(|topic| (&topic.name, tasks)));
             for topic in internal_topics(subtopology) {
-                let (name, partitions) = (&topic.name, self.planned.get(&topic.name).copied().unwrap_or(tasks));
+                let name = &topic.name;
+                let partitions = self.planned.get(&topic.name).copied().unwrap_or(tasks);
                 match self.existing(name) {
                     None => drop(missing.insert(name, TopicInfo { partitions, ..topic.clone() })),
                     Some(found) if found == partitions => {}

@@ -44,7 +44,8 @@ pub(super) fn normalize(topology: &wire::Topology) -> Topology {
 
 /// Checks the size and structure of a topology.
 pub fn validate(topology: &wire::Topology) -> Result<(), String> {
-    let (count, topics) = (topology.subtopologies.len(), topology.subtopologies.iter().flat_map(all_topics).count());
+    let count = topology.subtopologies.len();
+    let topics = topology.subtopologies.iter().flat_map(all_topics).count();
     if count > MAX_SUBTOPOLOGIES || topics > MAX_TOPICS {
         return Err(format!(
             "The topology has {count} subtopologies and {topics} topics; the limits are {MAX_SUBTOPOLOGIES} and \

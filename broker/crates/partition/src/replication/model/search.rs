@@ -57,7 +57,8 @@ fn trace(start: Simulation, parents: &Parents, mut at: u64, last: Event, end: &S
         numbers.push(*number);
         at = *parent;
     }
-    let (mut state, mut text) = (start, String::new());
+    let mut state = start;
+    let mut text = String::new();
     for number in numbers.into_iter().rev() {
         let event = state.events().swap_remove(usize::try_from(number).unwrap_or(0));
         let _ = writeln!(text, "{event:?}");

@@ -342,11 +342,13 @@ impl Simulation {
             Event::Majority(action) => self.act(action),
             Event::Fence { node } => {
                 self.scope.budget.fences -= 1;
-                let (id, scope) = (self.nodes[*node].id, self.scope);
+                let id = self.nodes[*node].id;
+                let scope = self.scope;
                 self.decide(|metadata| metadata.fence(id, &scope));
             }
             Event::Unfence { node } => {
-                let (id, scope) = (self.nodes[*node].id, self.scope);
+                let id = self.nodes[*node].id;
+                let scope = self.scope;
                 self.decide(|metadata| metadata.unfence(id, &scope));
             }
         }
@@ -420,7 +422,8 @@ impl Simulation {
     }
 
     fn restart(&mut self, node: usize) {
-        let (id, scope) = (self.nodes[node].id, self.scope);
+        let id = self.nodes[node].id;
+        let scope = self.scope;
         let ending = std::mem::take(&mut self.nodes[node].recovery.ending);
         let epoch = self.decide(|metadata| {
             metadata.register(id, ending, &scope);

@@ -12,7 +12,8 @@ pub(super) const CUMULATIVE: i32 = 2;
 /// Decodes a push that decompresses to at most `limit` bytes.
 pub fn decode(payload: Bytes, codec: Compression, limit: u64) -> Result<MetricsData, TelemetryError> {
     let mut reader = codec.decompress(payload, limit).map_err(|_| TelemetryError::Malformed)?;
-    let (mut plain, mut chunk) = (Vec::new(), [0; 8192]);
+    let mut plain = Vec::new();
+    let mut chunk = [0; 8192];
     loop {
         match reader.read(&mut chunk) {
             Ok(0) => return MetricsData::decode(&*plain).map_err(|_| TelemetryError::Malformed),

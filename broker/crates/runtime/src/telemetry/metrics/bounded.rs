@@ -105,7 +105,8 @@ impl BoundedText {
 
     /// Applies the largest share that fits.
     fn truncate(&mut self) {
-        let (mut share, mut too_large) = (0, self.bytes + 1);
+        let mut share = 0;
+        let mut too_large = self.bytes + 1;
         while share + 1 < too_large {
             let middle = usize::midpoint(share, too_large);
             if self.bytes_at(middle) <= self.limit { share = middle } else { too_large = middle }

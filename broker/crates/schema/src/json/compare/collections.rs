@@ -38,7 +38,8 @@ impl<'a> Check<'a> {
         let added = reader.properties.keys().filter(|&name| !writer.properties.contains_key(name));
         for name in writer.properties.keys().chain(added) {
             self.spend_on([name])?;
-            let (old, new) = (self.property(writer, name)?, self.property(reader, name)?);
+            let old = self.property(writer, name)?;
+            let new = self.property(reader, name)?;
             self.within(&[Key("properties"), Key(name)], |check| {
                 let needs_value = matches!(new, Slot::Declared(schema) if !schema.has_default);
                 let was_required = matches!(old, Slot::Declared(_)) && writer.required.contains(name);

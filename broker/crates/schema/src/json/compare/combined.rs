@@ -59,7 +59,8 @@ impl<'a> Matching<'a> {
 
 impl<'a> Check<'a> {
     pub(super) fn compare_combined(&mut self, writer: &'a Combined, reader: &'a Combined) -> Checked {
-        let (old, new) = (writer.combiner, reader.combiner);
+        let old = writer.combiner;
+        let new = reader.combiner;
         let is_as_wide = old == new
             || new == Combiner::Any
             || writer.single && (reader.single || new == Combiner::One)
@@ -68,7 +69,8 @@ impl<'a> Check<'a> {
             self.report(|| format!("the reader's {} cannot replace the writer's {}", name(reader), name(writer)));
             return Ok(());
         }
-        let (writers, readers) = (writer.members.as_slice(), reader.members.as_slice());
+        let writers = writer.members.as_slice();
+        let readers = reader.members.as_slice();
         if new == Combiner::All && readers.len() > writers.len() {
             self.report(|| format!("the reader's {} has more constraints than the writer's", name(reader)));
             return Ok(());

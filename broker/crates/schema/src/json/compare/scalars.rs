@@ -69,7 +69,8 @@ fn is_same_or_divisor(new: &Number, old: &Number) -> bool {
     if text(new) == text(old) {
         return true;
     }
-    let (new, old) = (new.as_f64(), old.as_f64());
+    let new = new.as_f64();
+    let old = old.as_f64();
     if old.trunc() == 0.0 {
         // Confluent has no verdict here. Allow for the rounding of decimal fractions.
         let ratio = old / new;

@@ -133,7 +133,8 @@ impl<'a> Bundler<'a> {
         if let Some(uri) = schema.get("$ref").filter(|_| schema.draft != Draft::Modern) {
             return self.static_reference(&uri);
         }
-        let (mut keywords, mut all_of) = (Map::new(), Vec::new());
+        let mut keywords = Map::new();
+        let mut all_of = Vec::new();
         for (keyword, value) in schema.members()? {
             match current_name(keyword, schema) {
                 Some("$ref") => all_of.push(self.static_reference(&value)?),

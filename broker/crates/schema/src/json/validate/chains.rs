@@ -33,7 +33,8 @@ impl Chains<'_> {
         if let Some(&length) = self.lengths.get(&std::ptr::from_ref(schema)) {
             return (length <= limit).then_some(length);
         }
-        let (rest, definitions) = (limit.checked_sub(1)?, self.definitions);
+        let rest = limit.checked_sub(1)?;
+        let definitions = self.definitions;
         let target = schema["$ref"].as_str().and_then(|uri| definitions.get(uri.strip_prefix(DEFINITION_PREFIX)?));
         let single = ["if", "then", "else", "not"].map(|keyword| schema.get(keyword)).into_iter().flatten();
         let listed = ["allOf", "anyOf", "oneOf"].map(|keyword| schema[keyword].as_array()).into_iter().flatten();

@@ -17,7 +17,8 @@ pub(super) fn file(file: model::File) -> Result<File, InvalidSchema> {
         sorted.sort_unstable();
         sorted
     });
-    let (mut imports, mut public_imports) = (Vec::new(), Vec::new());
+    let mut imports = Vec::new();
+    let mut public_imports = Vec::new();
     for (index, path) in (0..).zip(&file.dependencies) {
         if public.binary_search(&index).is_ok() {
             public_imports.push(path.clone());
@@ -62,7 +63,8 @@ fn message(message: &model::MessageType, messages: Vec<Message>, is_proto3: bool
             continue;
         };
         let oneof = usize::try_from(index).ok().and_then(|index| oneofs.get_mut(index)).ok_or_else(|| {
-            let (message, field) = (message.name(), member.name());
+            let message = message.name();
+            let field = member.name();
             InvalidSchema(format!(
                 "field {field} is in oneof {index}, which {message} lacks; generate the descriptor again"
             ))

@@ -170,7 +170,8 @@ fn extension_ranges(statement: &Extensions) -> impl Iterator<Item = model::Range
 }
 
 fn reserved(statements: &[Vec<Reserved>], past_last: i32) -> (Vec<model::Range>, Vec<String>) {
-    let (mut ranges, mut names) = (Vec::new(), Vec::new());
+    let mut ranges = Vec::new();
+    let mut names = Vec::new();
     for item in statements.iter().flatten() {
         match item {
             Reserved::Numbers(numbers) => ranges.push(range(*numbers, past_last)),

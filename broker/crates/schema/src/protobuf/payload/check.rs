@@ -87,7 +87,8 @@ impl Check<'_> {
     /// Checks everything but the content of nested messages, and returns those.
     fn own_fields<'a>(&self, message: &MessageDescriptor, parts: &[&'a [u8]]) -> Result<Children<'a>, InvalidValue> {
         let at = |number, reason: String| within(&field_name(message, number), invalid(reason));
-        let (mut children, mut present) = (Vec::new(), Vec::new());
+        let mut children = Vec::new();
+        let mut present = Vec::new();
         for field in parts.iter().flat_map(|part| wire::fields(part)) {
             let (number, raw) = field.map_err(|error| match error.number {
                 Some(number) => at(number, error.reason.to_owned()),

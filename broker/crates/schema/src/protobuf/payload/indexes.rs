@@ -18,7 +18,8 @@ pub(in crate::protobuf) fn read<'a>(file: &File, mut payload: &'a [u8]) -> Resul
         _ => Err(invalid("the payload does not begin with message indexes; use a Protobuf serializer for registries")),
     };
     let count = next()?;
-    let (mut name, mut level) = (file.package.clone(), &file.messages);
+    let mut name = file.package.clone();
+    let mut level = &file.messages;
     for _ in 0..count.max(1) {
         let index = if count == 0 { 0 } else { next()? };
         let message = level.get(index).ok_or_else(|| invalid("the message indexes select no message of the schema"))?;

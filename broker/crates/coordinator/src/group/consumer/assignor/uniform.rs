@@ -31,7 +31,8 @@ pub(super) fn assign(members: Vec<Assignee<'_>>, topics: &BTreeMap<Uuid, i32>) -
 fn assign_homogeneous(assignments: &mut [BTreeSet<PartitionId>], mut unassigned: BTreeSet<PartitionId>) {
     let Some(members) = std::num::NonZeroUsize::new(assignments.len()) else { return };
     let all = assignments.iter().map(BTreeSet::len).sum::<usize>() + unassigned.len();
-    let (min_quota, mut extra) = (all / members, all % members);
+    let min_quota = all / members;
+    let mut extra = all % members;
     // Extra partitions go first to members already above the minimum, then to the others in order.
     let mut quotas = vec![min_quota; assignments.len()];
     for has_more in [true, false] {

@@ -110,7 +110,8 @@ impl Simulation {
 
     /// Opens the log of a node that has registered as fenced, and reports its loss.
     pub(super) fn open_log(&mut self, at: usize) {
-        let (id, scope) = (self.nodes[at].id, self.scope);
+        let id = self.nodes[at].id;
+        let scope = self.scope;
         let is_eligible = log_end::is_eligible(&self.newest().image(), id);
         let end = &mut self.nodes[at].end;
         let missing = end.missing.take();
@@ -146,7 +147,8 @@ impl Simulation {
                 self.nodes[at].sync(&self.scope);
             }
             (RestoreStep::Lead, _) => {
-                let (leader_epoch, partition_epoch) = (assigned.leader_epoch, assigned.partition_epoch);
+                let leader_epoch = assigned.leader_epoch;
+                let partition_epoch = assigned.partition_epoch;
                 let proposal = IsrProposal { leader_epoch, partition_epoch, isr: vec![(id, broker_epoch)], attempt: 1 };
                 self.network.insert(Message::Alter { from: id, proposal });
             }

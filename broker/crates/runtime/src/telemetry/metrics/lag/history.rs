@@ -41,7 +41,8 @@ impl LagHistory {
     /// sampled.
     pub fn seconds_behind(&self, key: PartitionId, committed: i64, now: Duration) -> Option<f64> {
         let samples = self.samples.get(&key)?;
-        let (first, last) = (samples.front()?, samples.back()?);
+        let first = samples.front()?;
+        let last = samples.back()?;
         if committed >= last.offset {
             return Some(0.0);
         }
