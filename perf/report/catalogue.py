@@ -145,15 +145,16 @@ def mutual_tls_brokers(binaries: dict[str, Path]) -> list[Broker]:
 
 
 def queue_servers(binaries: dict[str, Path]) -> list[Server]:
-    goatq = Goatq("goatQ, fsync", 1, binaries["goatQ"])
-    goatq.queue_kind = "queue"
+    queues = [Goatq(f"{name}, fsync", 1, binary) for name, binary in binaries.items()]
+    for server in queues:
+        server.queue_kind = "queue"
     return [
         RabbitMQ("RabbitMQ, fsync"),
         Nats("NATS, fsync", "always"),
         Nats("NATS, no fsync", "2m"),
-        Kafka("Kafka, no fsync", 1),
+        Kafka("Kafka, no fsync, share group", 1),
         PageCacheGoatq("goatQ, no fsync, share group", 1, binaries["goatQ"]),
-        goatq,
+        *queues,
     ]
 
 
@@ -341,6 +342,14 @@ THREE_NODES = [
         partial(cloud.replicated, latency_s=0.2),
         LATENCY,
     ),
+    Row(
+        "zones",
+        "RF 3, 500 records/s to one leader",
+        cloud.zones,
+        (*LATENCY, "cores"),
+        60,
+        jvm_warm_up_load=Loads.small_requests,
+    ),
     *(
         Row(
             "follower",
@@ -470,6 +479,6 @@ SELECTIONS = {
     "manual": {
         *("openmessaging", "steady-rf3", "bandwidth", "replay", "lagging", "burst", "write-1000", "fetch", "cold-10"),
         *("latency", "librdkafka", "transactions", "tls", "follower", "fail-over", "recovery", "ceilings"),
-        *("idle", "slow-disk", "queues"),
+        *("idle", "slow-disk", "zones", "queues"),
     },
 }

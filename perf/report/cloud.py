@@ -89,6 +89,15 @@ def replicated(loads: Loads, broker: Broker, latency_s: float = LATENCY_S) -> Sa
             return loads.measure(broker, "end-to-end --sessions", duration=loads.duration(10), **options)
 
 
+def zones(loads: Loads, broker: Broker) -> Sample:
+    """Records reach one leader faster than its followers fetch, so most wait for a fetch that is still under way."""
+    with loads.topic(broker, 3, leader=0) as topic:
+        options: dict[str, Any] = {"topic": topic, "rate": 500, "batch_bytes": "512k"}
+        loads.measure(broker, "end-to-end --sessions", **options)
+        with gp3_volumes(broker):
+            return loads.measure(broker, "end-to-end --sessions", duration=loads.duration(10), **options)
+
+
 def large_batches(loads: Loads, broker: Broker) -> Sample:
     """The latency is so long that CPU time hardly counts."""
     partitions, latency_s, value = 64, 0.05, os.urandom(140_000)

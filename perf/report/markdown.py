@@ -1,6 +1,8 @@
 """The generated parts of performance.md and benchmarking.md."""
 
+import re
 import textwrap
+from collections import Counter
 from statistics import median
 
 from catalogue import Row, Table
@@ -9,6 +11,8 @@ from results import Cell, Results, RowResult, is_starved, values
 BEGIN = "<!-- perf/report/run writes from here -->"
 END = "<!-- to here -->"
 NO_FIGURE = "–"
+# What a note says about a run: each server's build, the machine, the date with any options, and the rounds.
+Facts = tuple[str, ...]
 
 
 def number(value: float) -> str:
@@ -35,26 +39,33 @@ def grid(lines: list[list[str]]) -> str:
     return "\n".join(f"| {' | '.join(line)} |" for line in [header, ["---"] * len(header), *body])
 
 
-def describe_run(result: RowResult) -> str:
+def facts(result: RowResult) -> Facts:
     cells = result["cells"]
     versions = dict.fromkeys(
         f"{name.split(',')[0]} {cell['version']}" for name, cell in cells.items() if cell["version"]
     )
+    machine_and_date = re.split(r", (?=\d{4}-\d\d-\d\d)", result["setup"], maxsplit=1)
     rounds = max(len(cell["samples"]) for cell in cells.values())
-    return "; ".join([*versions, result["setup"], f"medians of {rounds} rounds." if rounds > 1 else "one round."])
+    return (*versions, *machine_and_date, f"medians of {rounds} rounds" if rounds > 1 else "one round")
 
 
-def attribute(rows: list[Row], results: Results) -> tuple[dict[Row, str], list[str]]:
-    """Returns the rows' titles and a note on each run. Footnote marks link the two if there are several runs."""
-    runs = {row: describe_run(results[row.title]) for row in rows}
-    distinct = list(dict.fromkeys(runs.values()))
-    marks = {run: f"<sup>{index}</sup>" if len(distinct) > 1 else "" for index, run in enumerate(distinct, 1)}
-    titles = {row: f"{row.title} {marks[run]}".strip() for row, run in runs.items()}
-    return titles, [f"{mark} {run}".strip() for run, mark in marks.items()]
+def describe(run: Facts) -> str:
+    return "; ".join(run) + "."
 
 
-def table(rows: list[Row], results: Results) -> list[str]:
-    """Returns paragraphs: the table, its setup, the measures that it lacks and its failures."""
+def attribute(rows: list[Row], results: Results, shared: Facts) -> tuple[dict[Row, str], list[str]]:
+    """Returns the rows' titles, and notes on the facts that are not `shared`. Marks link the two if the rows differ."""
+    own = {row: tuple(fact for fact in facts(results[row.title]) if fact not in shared) for row in rows}
+    distinct = [run for run in dict.fromkeys(own.values()) if run]
+    if len(set(own.values())) == 1:
+        return {row: row.title for row in rows}, [f"This table: {describe(run)}" for run in distinct]
+    marks = {run: f"<sup>{index}</sup>" for index, run in enumerate(distinct, 1)}
+    titles = {row: f"{row.title} {marks[run]}" if run else row.title for row, run in own.items()}
+    return titles, [f"{mark} {describe(run)}" for run, mark in marks.items()]
+
+
+def table(rows: list[Row], results: Results, shared: Facts) -> list[str]:
+    """Returns paragraphs: the table, how its runs differ from `shared`, the measures that it lacks and its failures."""
     cells = [(row, name, cell) for row in rows for name, cell in results[row.title]["cells"].items()]
     names = list(dict.fromkeys(name for _, name, _ in cells))
     jit: dict[Row, float] = {}
@@ -63,7 +74,7 @@ def table(rows: list[Row], results: Results) -> list[str]:
             jit[row] = max(jit.get(row, 0), median(runs))
     header = ["Work", "Measure", *names, *(["JIT"] if jit else [])]
     lines = [header]
-    titles, notes = attribute(rows, results)
+    titles, notes = attribute(rows, results, shared)
     for row in rows:
         title, share = titles[row], f"{jit[row]:.0f} %" if row in jit else ""
         for measure in row.measures:
@@ -79,11 +90,15 @@ def table(rows: list[Row], results: Results) -> list[str]:
 
 
 def tables(chosen: list[Table], results: Results, images: dict[str, list[str]]) -> list[str]:
-    """Returns paragraphs. `images` holds Markdown by table title."""
-    paragraphs = []
+    """Returns paragraphs: a note on the run of most rows, and the tables. `images` holds Markdown by table title."""
+    runs = Counter(facts(results[row.title]) for each in chosen for row in each.rows if row.title in results)
+    if not runs:
+        return []
+    [(shared, _)] = runs.most_common(1)
+    paragraphs = [wrap(f"Unless a note says otherwise: {describe(shared)}")]
     for each in chosen:
         if rows := [row for row in each.rows if row.title in results]:
-            paragraphs += [f"### {each.title}", *table(rows, results), *images.get(each.title, [])]
+            paragraphs += [f"### {each.title}", *table(rows, results, shared), *images.get(each.title, [])]
     return paragraphs
 
 

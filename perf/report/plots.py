@@ -74,7 +74,7 @@ def draw(directory: Path, results: Results) -> dict[str, list[str]]:
             figure = Figure(figsize=(9, 4), layout="constrained")
             for axes, measure in zip(figure.subplots(1, 2, sharey=True), measures, strict=True):
                 draw_panel(axes, rows, series, measure)
-            figure.legend(*axes.get_legend_handles_labels(), loc="outside lower center", ncols=5, frameon=False)
+            figure.legend(*axes.get_legend_handles_labels(), loc="outside lower center", ncols=4, frameon=False)
             figure.savefig(directory / f"{file}.svg", metadata=dict.fromkeys(["Date", "Creator", "Format", "Type"]))
             images.setdefault(table, []).append(f"![{caption}]({directory.name}/{file}.svg)")
     return images

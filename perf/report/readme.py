@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 
 from catalogue import TABLES
-from markdown import cell_text, describe_run, grid, wrap
+from markdown import cell_text, describe, facts, grid, wrap
 from results import Cell, Results
 
 
@@ -33,11 +33,11 @@ CLUSTER = Pair("goatQ", "goatQ", "Kafka")
 FIGURES = [
     Figure("Throughput of 16 producers in a burst of 1 GB", "burst", "MB/s", BOTH),
     Figure("The same burst, without syncs", "burst", "MB/s", NEITHER),
-    Figure("Throughput of small batches on a disk of 50 MB/s", "bandwidth", "MB/s", DEFAULTS),
+    Figure("Throughput of 16 KiB batches to 100 partitions, on a disk of 50 MB/s", "bandwidth", "MB/s", DEFAULTS),
     Figure("Median latency from producer to consumer, at 200 records/s", "latency", "p50 ms", DEFAULTS),
-    Figure("p99 latency between Java clients, at 2 MB/s in 100 partitions", "openmessaging", "p99 ms", DEFAULTS),
     Figure("Median write latency while consumers of old records saturate the disk", "replay", "p50 ms", DEFAULTS),
-    Figure("p99 latency while one of three nodes' disks takes 200 ms per write", "slow-disk", "p99 ms", CLUSTER),
+    Figure("Median latency with replicas in three zones, 2 ms apart, at 500 records/s", "zones", "p50 ms", CLUSTER),
+    Figure("p99 latency at 100 records/s, while one of three disks takes 200 ms", "slow-disk", "p99 ms", CLUSTER),
     Figure("Time to replace a frozen leader, with default timeouts", "fail-over", "s", CLUSTER),
 ]
 
@@ -70,5 +70,5 @@ def table(results: Results) -> list[str]:
     measured = {row.section: results[row.title] for each in TABLES for row in each.rows[::-1] if row.title in results}
     shown = {figure: measured[figure.section] for figure in FIGURES if figure.section in measured}
     lines = [line(figure, result["cells"]) for figure, result in shown.items()]
-    notes = dict.fromkeys(map(describe_run, shown.values()))
+    notes = dict.fromkeys(describe(facts(result)) for result in shown.values())
     return [grid([["Measure", "Who syncs", "goatQ", "Kafka"], *lines]), *map(wrap, notes)]
