@@ -147,7 +147,7 @@ run_linters() {
 check_report() {
   require openssl
   require_fault_tools
-  perf/report/run latency cold-10 librdkafka tls compaction rebalance follower fail-over queues --only-goatq \
+  perf/report/run latency cold-10 librdkafka tls compaction rebalance follower zones fail-over queues --only-goatq \
     --goatq "$GOATQ" --perf "${GOATQ%/*}/goatq-perf" --scale 0.01 --rounds 1 --warm-up 0 \
     --dir "$scratch" --out "$scratch/report"
 }
