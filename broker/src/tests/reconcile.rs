@@ -138,7 +138,7 @@ async fn the_checkpoints_of_a_deleted_topics_log_prove_no_loss_of_its_successor(
         let dir = &reconciler.directories.open()[0];
         let former_id = created.topics.id_of("t").unwrap();
         running.node().partitions.remove(former_id, 0).unwrap();
-        assert!(dir.high_watermark("t", 0).is_some());
+        dir.set_high_watermarks([("t-0", 83)].into_iter());
 
         let mut image = MetadataImage::default();
         if is_deleted {
@@ -159,7 +159,7 @@ async fn the_checkpoints_of_a_deleted_topics_log_prove_no_loss_of_its_successor(
         reconciler.adopt(Transition { before: &image, after: &image });
 
         assert_eq!(dir.quarantined().len(), 1);
-        assert_eq!(dir.high_watermark("t", 0).is_none(), is_deleted);
+        assert_eq!(dir.high_watermark("t", 0), if is_deleted { None } else { Some(83) });
         let request = LogRequest {
             topic: "t".to_owned(),
             partition: 0,

@@ -110,8 +110,7 @@ fn the_doctor_reports_what_a_crashed_survivor_may_not_have_synced() {
     let reports = wait_until("the doctor reports both partitions", || {
         let (_, output) = crate::mirror::goatq(&cluster.nodes[0], "cluster doctor");
         let words = output.split_whitespace().collect::<Vec<_>>().join(" ");
-        let is_reported =
-            |topic| words.contains(&format!("{topic}-0 on node 1: acknowledged records from offset 1 on"));
+        let is_reported = |topic| words.contains(&format!("{topic}-0 may have lost records on node 1"));
         anyhow::ensure!(is_reported("page-cache") && is_reported("fsync-majority"), "{output}");
         Ok(Some(words))
     });
