@@ -18,6 +18,8 @@ impl Simulation {
             let allowed = self.page_cache
                 && self.crash_budget == CrashBudget::Unused
                 && self.network_fault.is_none()
+                // The steps that write a past would not advance the race, so its link would stay held.
+                && !self.shared.is_aging.get()
                 && self.shared.stage.get() == Stage::Load;
             if allowed && let Some((race, first)) = IsrRace::try_start(nodes, now) {
                 self.note("ISR race started");
