@@ -53,10 +53,8 @@ pub(super) type Assignments = BTreeMap<ByteString, Bytes>;
 /// Identifies a write whose result the shard is waiting for.
 #[derive(Debug, Clone)]
 pub enum Written {
-    /// A new group, which is discarded if the write fails. `call` is the request that created it.
-    Created { group: ByteString, call: Option<CallId> },
-    /// A consumer group has lost a member, and may have only classic ones left.
-    MemberRemoved { group: ByteString },
+    /// A new group, which is discarded if the write fails.
+    Created { group: ByteString, call: CallId },
     /// The changes of a heartbeat, which the caches and the job of its group already reflect.
     Heartbeat { group: ByteString },
     /// A group that became empty.
@@ -71,7 +69,6 @@ impl Written {
     pub(super) fn group(&self) -> &ByteString {
         match self {
             Self::Created { group, .. }
-            | Self::MemberRemoved { group }
             | Self::Heartbeat { group }
             | Self::Emptied { group }
             | Self::Assigned { group, .. }

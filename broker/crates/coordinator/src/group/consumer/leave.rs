@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytestring::ByteString;
 
 use super::{ConsumerGroup, member_tombstones};
-use crate::group::context::{EventContext, GroupTimer, Written};
+use crate::group::context::{EventContext, GroupTimer};
 use crate::group::error::GroupError;
 use crate::group::records::consumer::Change;
 use crate::group::request::{ConsumerLeave, HeartbeatResult, LeavingMember};
@@ -105,7 +105,6 @@ impl ConsumerGroup {
         cx.counts.rebalances += 1;
         let epoch = Change::Epoch(Some((self.epoch.saturating_add(1), self.topics_hash)));
         cx.write_consumer_changes(id, member_tombstones(member).into_iter().chain([epoch]).collect());
-        cx.effects.written = Some(Written::MemberRemoved { group: id.clone() });
     }
 
     /// Starts every member's timers after a load, giving each a full session timeout.

@@ -13,7 +13,7 @@ use crate::runtime::machine::CallId;
 impl GroupShard {
     pub(super) fn join(&mut self, cx: &mut EventContext<'_>, call: CallId, request: &JoinRequest) {
         self.update_metadata(&request.image);
-        self.downgrade(cx, Some(call), &request.group, true);
+        self.downgrade(cx, call, &request.group, true);
         if let Some(group) = self.groups.get_mut(&request.group) {
             group.join(cx, call, request);
             return;
@@ -42,7 +42,7 @@ impl GroupShard {
         group.join(cx, call, request);
         // As in Kafka, the group is created even if its first member is rejected, and stays empty until it expires.
         cx.write(group.first_record());
-        cx.effects.written = Some(Written::Created { group: group.id.clone(), call: Some(call) });
+        cx.effects.written = Some(Written::Created { group: group.id.clone(), call });
         self.groups.insert(group.id.clone(), group);
     }
 
@@ -51,16 +51,14 @@ impl GroupShard {
         &mut self,
         cx: &mut EventContext<'_>,
         id: &ByteString,
-        call: Option<CallId>,
+        call: CallId,
         result: Result<(), WriteError>,
     ) {
         match result {
             // A timed-out write is already in the log, so keep the group.
             Ok(()) | Err(WriteError::TimedOut) => {}
             Err(error) => {
-                if let Some(call) = call {
-                    cx.reject_join(call, error.into(), &ByteString::new());
-                }
+                cx.reject_join(call, error.into(), &ByteString::new());
                 let Some(group) = self.groups.remove(id) else { return };
                 cx.cancel_timer(GroupTimer::Join(id.clone()));
                 cx.cancel_timer(GroupTimer::Sync(id.clone()));
@@ -73,7 +71,7 @@ impl GroupShard {
 
     pub(super) fn sync(&mut self, cx: &mut EventContext<'_>, call: CallId, request: &SyncRequest) {
         self.update_metadata(&request.image);
-        self.downgrade(cx, Some(call), &request.group, false);
+        self.downgrade(cx, call, &request.group, false);
         match (self.groups.get_mut(&request.group), self.consumers.get_mut(&request.group)) {
             (Some(group), _) => group.sync(cx, call, request),
             (None, Some(consumers)) => {
@@ -86,7 +84,7 @@ impl GroupShard {
 
     pub(super) fn heartbeat(&mut self, cx: &mut EventContext<'_>, call: CallId, request: &HeartbeatRequest) {
         self.update_metadata(&request.image);
-        self.downgrade(cx, Some(call), &request.group, false);
+        self.downgrade(cx, call, &request.group, false);
         let result = match (self.groups.get(&request.group), self.consumers.get_mut(&request.group)) {
             (Some(group), _) => group.heartbeat(cx, request),
             (None, Some(consumers)) => consumers.classic_heartbeat(cx, request),

@@ -145,11 +145,6 @@ impl StateMachine for GroupShard {
             Written::Heartbeat { .. } if matches!(result, Ok(()) | Err(WriteError::TimedOut)) => {}
             Written::Heartbeat { group } => shard.on_heartbeat_refused(&group),
             Written::Created { group, call } => shard.on_created(cx, &group, call, result),
-            // A shard that has just been loaded has no metadata yet, and could not name the assigned topics.
-            Written::MemberRemoved { group } if result.is_ok() && !shard.metadata.topics.is_empty() => {
-                shard.downgrade(cx, None, &group, false);
-            }
-            Written::MemberRemoved { .. } => {}
             Written::Emptied { group } => {
                 if let Some(group) = shard.groups.get_mut(&group) {
                     group.on_emptied(cx, result);

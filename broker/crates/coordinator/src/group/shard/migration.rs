@@ -1,8 +1,9 @@
 //! Online migration between group protocols (KIP-848).
 //!
 //! A classic group is upgraded when the first consumer protocol member joins. Existing members keep their assignments
-//! and are prompted to rejoin when those change (see `consumer::classic`). The group is downgraded when the last
-//! other member has left. If that write fails or the coordinator moves first, the next classic request does it.
+//! and are prompted to rejoin when those change (see `consumer::classic`). Once only classic members remain, their
+//! next request downgrades the group. An earlier downgrade would start a rebalance, and a member that only restarts
+//! could not upgrade the group again before an absent classic member has timed out.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -55,7 +56,7 @@ impl GroupShard {
 
     /// Downgrades a consumer group if all its members use the classic protocol. `joins` is true if the call is a
     /// JoinGroup.
-    pub(super) fn downgrade(&mut self, cx: &mut EventContext<'_>, call: Option<CallId>, id: &ByteString, joins: bool) {
+    pub(super) fn downgrade(&mut self, cx: &mut EventContext<'_>, call: CallId, id: &ByteString, joins: bool) {
         let Some(group) = self.consumers.get(id) else { return };
         let is_classic = group.has_only_classic_members();
         if !is_classic || !cx.rules.consumers.downgrades || group.member_count() > cx.rules.max_members {
