@@ -51,6 +51,8 @@ pub struct SegmentRepair {
     wanted_end: i64,
     /// The offset after the last written batch.
     written_end: i64,
+    /// The CRC of that batch.
+    last_crc: Option<u32>,
     /// The end of the last hole that stays.
     unfilled_end: Option<i64>,
     skipped_offsets: u64,
@@ -158,6 +160,7 @@ impl Log {
             end,
             wanted_end: end,
             written_end: base_offset,
+            last_crc: None,
             unfilled_end: None,
             skipped_offsets: 0,
             epochs: Epochs::default(),
@@ -255,6 +258,7 @@ impl SegmentRepair {
         let is_uncovered = self.log.topic_id().is_some() && self.expected.epoch_at(header.base_offset).is_none();
         self.has_other_epochs |= is_uncovered || self.expected.contradicts_epoch(header);
         (self.next_offset, self.written_end) = (header.next_offset(), header.next_offset());
+        self.last_crc = Some(header.crc);
         if self.buffer.len() >= WRITE_BYTES { self.flush() } else { Ok(()) }
     }
 

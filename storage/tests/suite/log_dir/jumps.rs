@@ -138,6 +138,28 @@ fn missing_batches_are_found_among_jumps_and_are_repaired_or_skipped() {
 }
 
 #[test]
+fn a_wrong_epoch_in_the_last_batch_before_a_jump_is_repaired() {
+    let disk = SimDisk::new(1);
+    let (dir, log) = open_log(&disk);
+    let source = [0, 3 * BILLION].map(unique);
+    log.append(source.to_vec(), REPLICATED).unwrap();
+    dir.close_clean(1, 0).unwrap();
+    let disk = disk.restart();
+    let mut mislabeled = unique(0);
+    mislabeled.assign(0, 2).unwrap();
+    replace_file(&disk, &segment(0), &mislabeled.to_bytes()).unwrap();
+    let (_dir, log) = open_log(&disk);
+    assert!(!log.verify(0, u64::MAX, &mut |_| {}).unwrap().is_intact);
+    assert_eq!(log.inspect(0).unwrap().len(), 1);
+    let mut repair = log.begin_repair(0, 0).unwrap().unwrap();
+    assert_eq!(repair.keep_intact().unwrap(), Some(0..1));
+    repair.add(&source[..1]).unwrap();
+    assert_eq!(repair.keep_intact().unwrap(), None);
+    assert!(repair.finish(0).unwrap());
+    assert_eq!(intact_offsets(&log), [0, 3 * BILLION]);
+}
+
+#[test]
 fn the_cleaner_leaves_a_batch_before_a_jump() {
     let disk = SimDisk::new(1);
     let (_dir, log) = open_log(&disk);

@@ -44,6 +44,20 @@ impl SegmentRepair {
         Ok(Some(self.next_offset..self.wanted_end).filter(|missing| !missing.is_empty()))
     }
 
+    /// Returns whether a source's batches for the hole contradict an intact batch beside it. That batch then has a
+    /// corrupt base offset, which a gap of compaction has hidden, so the caller must copy the whole segment.
+    pub fn contradicts_neighbors(&self, batches: &[Batch]) -> bool {
+        let is_compacted = self.log.config().cleanup_policy.compact;
+        let hole = self.next_offset..self.wanted_end;
+        let headers = batches.iter().map(Batch::header);
+        headers.filter(|header| header.base_offset < hole.end && header.next_offset() > hole.start).any(|header| {
+            let overlaps_previous = self.last_crc.is_some() && header.base_offset < hole.start;
+            let repeats_previous = is_compacted && self.last_crc == Some(header.crc);
+            let overlaps_next = hole.end < self.end && header.next_offset() > hole.end;
+            overlaps_previous || repeats_previous || overlaps_next
+        })
+    }
+
     /// Keeps a batch that only has the wrong leader epoch, with the one from the epoch file. Blocks.
     pub fn relabel(&mut self) -> io::Result<()> {
         let position = self.hole().ok_or(io::ErrorKind::NotFound)?.positions.start;
@@ -115,7 +129,10 @@ impl SegmentRepair {
         let expected = super::Expected { end_offset: self.end, ..self.expected.clone() };
         let span = Span::around(&self.corrupt, self.next_offset, expected).map_err(io::Error::other)?;
         let end = span.expected.end_offset;
-        let mut cursor = self.cursor(span.start.map_or(0, |(position, _)| position))?.expecting(span.expected);
+        let mut cursor = self.cursor(0)?.expecting(span.expected);
+        if let Some((position, floor)) = span.start {
+            cursor.rewind(position, floor);
+        }
         while let Some(batch) = next_batch(&mut cursor)? {
             if batch.header().next_offset() > self.next_offset {
                 self.write(&batch)?;

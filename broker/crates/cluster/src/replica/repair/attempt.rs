@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use goatq_controller::image::PartitionImage;
 use goatq_partition::{Partition, RepairOrders, RepairStatus};
-use goatq_protocol::record::{Batch, BatchHeader};
 use goatq_runtime::telemetry::log_limiter::log_limited;
 use goatq_storage::error::LogError;
 use goatq_storage::log::{Log, LossKind, LossReport, SegmentRepair};
@@ -169,7 +168,7 @@ impl Attempt<'_> {
             (repair, hole) = self.on_repair(repair, SegmentRepair::keep_intact).await?;
             let Some(hole) = hole else { break };
             match self.next_step(hole.clone()).await {
-                Step::Add(copy) if self.overlaps_kept_batch(&copy, segment, hole.start) => {
+                Step::Add(copy) if repair.contradicts_neighbors(&copy.batches) => {
                     drop(repair);
                     return self.replace(segment, copy.source).await;
                 }
@@ -192,14 +191,6 @@ impl Attempt<'_> {
             self.outcome.status.skipped.extend(skipped);
         }
         Ok(())
-    }
-
-    /// Returns whether the copy's batch for a hole begins before it. The local batch before the hole then has a corrupt
-    /// base offset, which a gap of compaction has hidden. The source's log shows no damage there, so it decides.
-    fn overlaps_kept_batch(&self, copy: &GoodCopy, segment: i64, hole_start: i64) -> bool {
-        let has_kept_batch = hole_start > segment.max(self.log.log_start_offset());
-        let spans_start = |header: &BatchHeader| header.base_offset < hole_start && hole_start < header.next_offset();
-        has_kept_batch && copy.batches.iter().map(Batch::header).any(spans_start)
     }
 
     /// Copies the segments that a source has compacted differently, along with the damaged one. Returns whether it has.

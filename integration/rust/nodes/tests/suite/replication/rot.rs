@@ -1,6 +1,7 @@
 //! Bit rot in one node's closed segments: committed records stay readable, and the node repairs its replicas from the
 //! others.
 
+use std::collections::BTreeMap;
 use std::fs::OpenOptions;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
@@ -151,21 +152,21 @@ fn truncated_replica_logs_the_loss_and_catches_up() {
     assert_replicas_equal(&mut cluster);
 }
 
-/// Returns the position and base offset of each batch.
-fn batch_starts(segment: &Path) -> anyhow::Result<Vec<(u64, i64)>> {
-    let mut starts = Vec::new();
+/// Returns the position of each batch by its base offset.
+fn batch_positions(segment: &Path) -> anyhow::Result<BTreeMap<i64, u64>> {
+    let mut positions = BTreeMap::new();
     let mut position = 0;
     for batch in split(&std::fs::read(segment)?.into()) {
         let batch = batch?;
-        starts.push((position, batch.header().base_offset));
+        anyhow::ensure!(positions.insert(batch.header().base_offset, position).is_none(), "an offset is repeated");
         position += batch.size() as u64;
     }
-    Ok(starts)
+    Ok(positions)
 }
 
-/// The moved batch passes every check, and leaves a hole of which the other replicas have no batch of its own.
-#[test]
-fn a_batch_that_has_moved_into_a_gap_of_compaction_is_copied_again() {
+/// Writes each list of keys as a batch, and waits until compaction has left the batches at `kept`. Then moves the batch
+/// at `from` to `to` on one replica, which must restore it.
+fn assert_moved_batch_is_repaired(batches: &[&str], kept: &[i64], from: i64, to: i64) {
     let mut cluster = Cluster::start_with(3, &["log.cleaner.backoff.ms=100", "log.initial.task.delay.ms=0"]).unwrap();
     goatq(&cluster.nodes[0], "cluster wait --brokers 3");
     let compacted = "-c cleanup.policy=compact -c segment.ms=1 -c min.cleanable.dirty.ratio=0";
@@ -173,27 +174,27 @@ fn a_batch_that_has_moved_into_a_gap_of_compaction_is_copied_again() {
     // Compaction would keep the empty batch of an idempotent producer.
     let mut config = client::config_of(&cluster.nodes);
     let producer: BaseProducer = config.set("enable.idempotence", "false").set("linger.ms", "200").create().unwrap();
-    for keys in [&["a"][..], &["b"], &["b", "c"], &["d"]] {
-        for key in keys {
-            producer.send(BaseRecord::to(TOPIC).key(*key).payload("value")).unwrap();
+    for keys in batches.iter().chain(&["active"]) {
+        for key in keys.split(' ') {
+            producer.send(BaseRecord::to(TOPIC).key(key).payload("value")).unwrap();
         }
         while producer.in_flight_count() > 0 {
             producer.poll(Duration::from_millis(10));
         }
     }
     let await_batches = |node: &Node| {
-        let first = || segments(&node.data(), 0).into_iter().next().context("no segment");
-        wait_until("the first segment has the batches 0 and 2", || {
-            let starts = batch_starts(&first()?)?;
-            anyhow::ensure!(matches!(starts[..], [(_, 0), (_, 2)]), "{starts:?}");
-            Ok(Some((first()?, starts[1].0)))
+        wait_until("the first segment has the batches that compaction keeps", || {
+            let segment = segments(&node.data(), 0).into_iter().next().context("no segment")?;
+            let positions = batch_positions(&segment)?;
+            anyhow::ensure!(positions.keys().eq(kept), "{positions:?}");
+            Ok(Some((segment, positions[&from])))
         })
     };
     let found: Vec<_> = cluster.nodes.iter().map(|node| await_batches(node).unwrap()).collect();
     let (segment, position) = &found[1];
     assert!(cluster.node(VICTIM).terminate().unwrap().success());
     let file = OpenOptions::new().write(true).open(segment).unwrap();
-    file.write_all_at(&1_i64.to_be_bytes(), *position).unwrap();
+    file.write_all_at(&to.to_be_bytes(), *position).unwrap();
     cluster.node(VICTIM).restart().unwrap();
 
     wait_until("the replicas are intact", || {
@@ -203,4 +204,22 @@ fn a_batch_that_has_moved_into_a_gap_of_compaction_is_copied_again() {
     })
     .unwrap();
     await_batches(&cluster.nodes[1]).unwrap();
+}
+
+/// The moved batch passes every check, and leaves a hole that the other replicas' batch overlaps.
+#[test]
+fn a_last_batch_that_has_moved_partly_into_a_gap_is_repaired() {
+    assert_moved_batch_is_repaired(&["a", "b", "b c"], &[0, 2], 2, 1);
+}
+
+/// The other replicas' batch fits the hole, so the replica would have it twice.
+#[test]
+fn a_last_batch_that_has_moved_wholly_into_a_gap_is_repaired() {
+    assert_moved_batch_is_repaired(&["a", "b", "b"], &[0, 2], 2, 1);
+}
+
+/// The batch that it overlaps would exactly fill the gap before it, and so takes the blame.
+#[test]
+fn a_batch_that_has_moved_onto_the_one_before_it_is_repaired() {
+    assert_moved_batch_is_repaired(&["a", "b", "b c", "d", "e"], &[0, 2, 4, 5], 4, 3);
 }
