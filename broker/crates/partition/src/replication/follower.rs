@@ -290,6 +290,11 @@ impl Follower {
             None => end_offset,
         };
         let offset = agreed.min(log.end());
+        if end_offset >= 0 && offset == log.end() && log.start() == log.end() {
+            // No record diverges, so the epoch came from a corrupt batch that has since been deleted.
+            self.phase = Phase::Fetching;
+            return Step::StartOver(offset);
+        }
         if end_offset < 0 || offset >= log.end() {
             return self.backoff(now);
         }

@@ -113,6 +113,7 @@ impl SegmentRepairer {
             return Ok((Comparison::OtherRecords, Vec::new()));
         }
         let mut ours = read_local(partition, disputed).await?;
+        let has_all_ours = has_all_below(&ours, committed);
         ours.retain(|batch| batch.header().base_offset < committed);
         let mut theirs = parse(leader.batches)?;
         while needs_more(&theirs, committed) {
@@ -125,7 +126,7 @@ impl SegmentRepairer {
         theirs.retain(|batch| batch.header().partition_leader_epoch <= partition.leader_epoch());
         let cleaned = leader.log_start_offset.max(leader.first_dirty_offset).max(partition.log().first_dirty_offset());
         let comparison = compare(&ours, &theirs, cleaned);
-        if comparison != Comparison::OtherRecords && end_of(&ours).min(end_of(&theirs)) < committed {
+        if comparison != Comparison::OtherRecords && (!has_all_ours || end_of(&theirs) < committed) {
             return Err(HeaderRepairError::IncompleteComparison);
         }
         Ok((comparison, theirs))
@@ -202,7 +203,16 @@ fn has_same_records(own: &Batch, copy: &Batch) -> bool {
 
 /// A read ends with its segment.
 fn needs_more(batches: &[Batch], end: i64) -> bool {
-    !batches.is_empty() && end_of(batches) < end && batches.iter().map(Batch::size).sum::<usize>() < MAX_READ_BYTES
+    !batches.is_empty() && end_of(batches) < end && is_below_read_limit(batches)
+}
+
+/// Returns whether [`read_local`] has read every batch below `offset`. A log can end in a gap.
+fn has_all_below(batches: &[Batch], offset: i64) -> bool {
+    end_of(batches) >= offset || is_below_read_limit(batches)
+}
+
+fn is_below_read_limit(batches: &[Batch]) -> bool {
+    batches.iter().map(Batch::size).sum::<usize>() < MAX_READ_BYTES
 }
 
 fn parse(batches: Bytes) -> Result<Vec<Batch>, ReplicaAppendError> {
@@ -267,6 +277,14 @@ pub(super) mod tests {
         assert_eq!(compare(&ours, &[batch(5, 2, 50), batch(6, 4, 61)], 0), Comparison::OtherRecords);
         assert_eq!(compare(&ours, &[batch(7, 4, 70)], 6), Comparison::OtherRecords);
         assert_eq!(compare(&ours, &[batch(7, 4, 70)], 7), Comparison::SameRecords);
+    }
+
+    #[test]
+    fn only_the_read_limit_leaves_local_batches_uncompared() {
+        let one = [batch(5, 1, 50)];
+        assert!(has_all_below(&one, 3_000_000_000));
+        let many = vec![batch(5, 1, 50); MAX_READ_BYTES / one[0].size() + 1];
+        assert!(has_all_below(&many, 6) && !has_all_below(&many, 7));
     }
 
     #[test]

@@ -79,3 +79,32 @@ fn backoff_doubles_while_the_leaders_records_cannot_be_stored() {
     };
     assert_eq!([false, false, false, false, true, false].map(&mut delay_after_fetch), [5, 10, 20, 30, 0, 5]);
 }
+
+#[test]
+fn an_empty_log_with_an_epoch_that_the_leader_lacks_starts_over() {
+    /// All records were deleted, and the last one had epoch 9.
+    struct Emptied;
+    impl ReplicaLog for Emptied {
+        fn start(&self) -> i64 {
+            40
+        }
+        fn end(&self) -> i64 {
+            40
+        }
+        fn durable_end(&self) -> i64 {
+            40
+        }
+        fn last_epoch(&self) -> Option<i32> {
+            Some(9)
+        }
+        fn end_of_epoch(&self, epoch: i32) -> Option<(i32, i64)> {
+            (epoch <= 9).then_some((epoch, 40))
+        }
+    }
+    for (end_offset, expected) in [(40, Step::StartOver(40)), (-1, Step::Nothing)] {
+        let mut follower = Follower::new(12, 40, Duration::ZERO);
+        let request = follower.next_fetch(&Emptied, Duration::ZERO).expect("nothing to wait for");
+        let rejection = FetchRejection::Diverging { epoch: 1, end_offset };
+        assert_eq!(follower.on_rejection(&request, rejection, &Emptied, Duration::ZERO), expected);
+    }
+}
