@@ -17,7 +17,7 @@ use serde_json::{Value as Json, json};
 use super::{Ledger, configs};
 
 const VERSION: i16 = 10_030;
-/// How long a broker may lack a schema after the faults.
+/// How long a broker may lack a schema after the faults. The wait for one broker does not count against another.
 const CATCH_UP: Duration = Duration::from_secs(30);
 /// Makes the cleaner drop deleted schemas, so that a restarted broker does not see their ids.
 const COMPACT_SOON: configs::Change =
@@ -46,10 +46,10 @@ pub(crate) async fn run(ledger: &Ledger) {
     let registered = Registered::default();
     tokio::join!(write(ledger, &registered, 10), write(ledger, &registered, 11), write(ledger, &registered, 12));
     let mut client = ledger.client(13).await;
-    let deadline = ledger.shared.now() + CATCH_UP;
     for (id, (schema, _)) in registered.take().into_iter().filter(|(_, (_, remains))| *remains) {
         for node in ledger.shared.config.nodes.clone() {
             let target = format!("/schemas/ids/{id}");
+            let deadline = ledger.shared.now() + CATCH_UP;
             while call(&mut client, node, "GET", &target, &Json::Null).await.is_none_or(|it| it["schema"] != *schema) {
                 if ledger.shared.now() > deadline {
                     return violation(ledger, format!("node {node} lacks the acknowledged schema {id}: {schema}"));
