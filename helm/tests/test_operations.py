@@ -135,12 +135,12 @@ def test_controllers_that_are_brokers_share_the_brokers_budget(release: Release)
 
 def test_upgrade_from_the_last_release_and_roll_back(release: Release, old_chart: Path) -> None:
     release.install(PRODUCTION, chart=old_chart)
-    controllers = {release.pods.existing()[name].uid for name in CONTROLLERS}
+    pods = release.pods.uids()
     path = f"/apis/policy/v1/namespaces/{release.namespace}/poddisruptionbudgets"
     start = release.api.get(path)["metadata"]["resourceVersion"]
     release.upgrade()
     assert budgets(release) == {"goatq": CONTROLLERS, "goatq-broker": BROKERS}
-    assert controllers < release.pods.uids()
+    assert not pods & release.pods.uids(), "every pod gets the new image"
     # No pod was in two budgets: the old one had let go of the brokers when theirs appeared.
     old = CONTROLLERS | BROKERS
     for line in release.api.lines(f"{path}?watch&resourceVersion={start}"):
