@@ -32,7 +32,7 @@ keys! { pub(super) KEYS:
     "group.consumer.migration.policy" Text Some("bidirectional"),
         Medium ReadOnly OneOfIgnoringCase(&["DISABLED", "DOWNGRADE", "UPGRADE", "BIDIRECTIONAL"]),
         Honoured "Online migration between group protocols. UPGRADE converts a classic group when a member with \
-         group.protocol=consumer joins, DOWNGRADE converts it back when the last such member leaves, \
+         group.protocol=consumer joins, DOWNGRADE converts it back after the last such member has left, \
          BIDIRECTIONAL allows both, and DISABLED allows neither and keeps classic members out of consumer groups.";
     "group.consumer.min.assignment.interval.ms" Int Some("0"), Medium ReadOnly AtLeast(0), Honoured
         "Minimum value of the group config consumer.assignment.interval.ms.";
