@@ -13,7 +13,7 @@ from clients.busy.loads import Load, Writer
 from clients.busy.testbed import Testbed
 from clients.scenarios.apps import App, ClientError
 from expect import report, until
-from launcher import check, goatq_binary
+from launcher import goatq_binary
 
 
 class Partition(NamedTuple):
