@@ -51,7 +51,7 @@ enum Replacement {
 type Compared = (Comparison, Vec<Batch>);
 
 impl SegmentRepairer {
-    /// Replaces the last batch if the other replicas have it at a lower offset or epoch.
+    /// Replaces the last batch if the other replicas have it at another offset or a lower epoch.
     pub(super) async fn confirm_last_batch(
         &self,
         partition: &Arc<Partition>,
@@ -63,7 +63,8 @@ impl SegmentRepairer {
         for (_, response) in responses {
             copies.push((parse(response.batches)?, response.high_watermark));
         }
-        let original = find_original(own.header(), &copies).filter(|it| it.header().base_offset == end.offsets.start);
+        let original = find_original(own.header(), &copies);
+        let original = original.filter(|it| may_replace(own.header(), it.header(), end.offsets.start));
         let Some(original) = original else { return Ok(()) };
         // Another epoch alone proves no damage: a producer may have sent the batch to two leaders.
         let is_corrupt = own.header().base_offset != original.header().base_offset;
@@ -240,6 +241,11 @@ fn find_original<'a>(own: &BatchHeader, copies: &'a [(Vec<Batch>, i64)]) -> Opti
     })
 }
 
+/// Returns whether `original` can follow a batch that ends at `previous_end`. It leaves a gap only if `own` does too.
+fn may_replace(own: &BatchHeader, original: &BatchHeader, previous_end: i64) -> bool {
+    original.base_offset == previous_end || original.base_offset.min(own.base_offset) > previous_end
+}
+
 /// Compares as far as `theirs` reach. Below `cleaned`, either replica may have removed records.
 fn compare(ours: &[Batch], theirs: &[Batch], cleaned: i64) -> Comparison {
     let mut comparison = Comparison::Equal;
@@ -285,6 +291,13 @@ pub(super) mod tests {
         assert!(has_all_below(&one, 3_000_000_000));
         let many = vec![batch(5, 1, 50); MAX_READ_BYTES / one[0].size() + 1];
         assert!(has_all_below(&many, 6) && !has_all_below(&many, 7));
+    }
+
+    #[test]
+    fn a_last_batch_can_move_within_a_gap_but_opens_none() {
+        let may_move = |from, to| may_replace(batch(from, 1, 50).header(), batch(to, 1, 50).header(), 5);
+        assert!(may_move(7, 5) && may_move(7, 900) && may_move(900, 7));
+        assert!(!may_move(5, 7) && !may_move(7, 4));
     }
 
     #[test]
