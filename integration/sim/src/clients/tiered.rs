@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use goatq_protocol::ErrorCode;
 use goatq_protocol::message::fetch::{AbortedTransaction, FetchPartition, FetchRequest, FetchTopic, PartitionData};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
@@ -43,7 +44,12 @@ impl Scan {
             vec![FetchTopic { topic: key.0.as_str().into(), partitions: vec![partition], ..Default::default() }];
         let request = FetchRequest { max_wait_ms: 100, min_bytes: 1, isolation_level: 1, topics, ..Default::default() };
         let topic = client.request(node, &request, 12).await.ok().and_then(|mut response| response.responses.pop());
-        let Some(data) = topic.and_then(|mut topic| topic.partitions.pop()).filter(|data| data.error_code == 0) else {
+        let data = topic.and_then(|mut topic| topic.partitions.pop());
+        if data.as_ref().is_some_and(|data| data.error_code == ErrorCode::OffsetOutOfRange.code()) {
+            // A replica may start at the end of the gap in which the leader's log starts.
+            self.next = shared.history.borrow().skip_gap(key, self.next);
+        }
+        let Some(data) = data.filter(|data| data.error_code == 0) else {
             random_sleep(&mut client.rng, 100).await;
             return false;
         };

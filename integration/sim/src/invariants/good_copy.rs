@@ -62,8 +62,13 @@ impl Invariant for NothingGivenUp {
                 if start == 0 || self.has_retention || replica.topic() == SELF_PRUNING {
                     continue;
                 }
-                let deleted = self.shared.history.borrow().deleted_to(&(replica.topic().to_owned(), replica.index()));
-                if start > deleted {
+                let history = self.shared.history.borrow();
+                let partition = (replica.topic().to_owned(), replica.index());
+                let deleted = history.deleted_to(&partition);
+                // As in Kafka, a log opens at its first segment, which may follow the gap in which a deletion ended.
+                let mut gaps = history.gaps.get(&partition).into_iter().flatten();
+                let is_in_gap = gaps.any(|gap| gap.contains(&deleted) && start <= gap.end);
+                if start > deleted && !is_in_gap {
                     return Err(format!(
                         "damage became a deletion: {replica:?} on node {id} starts at {start}, but clients deleted \
                          only up to {deleted}"
