@@ -82,6 +82,9 @@ class Log:
     def segments(self, node: Node) -> list[Path]:
         return sorted(node.data.glob(f"{self.topic}-0/*.log"))
 
+    def stored(self, node: Node) -> bytes:
+        return b"".join(path.read_bytes() for path in self.segments(node))
+
     def corrupt(self, node: Node, text: bytes) -> None:
         """Breaks the CRC of each batch that contains the text."""
         holders = [path for path in self.segments(node) if text in path.read_bytes()]
@@ -178,7 +181,10 @@ def skipped(log: Log) -> None:
         log.write(segment)
         log.roll()
     log.write("h=fig")
-    for node in log.cluster.nodes.values():
+    nodes = log.cluster.nodes.values()
+    # A replica that lagged would keep a good copy.
+    until("all replicas have the records", lambda: all(b"fig" in log.stored(node) for node in nodes))
+    for node in nodes:
         log.corrupt(node, b"gone")
     verify = [goatq_binary(), "cluster", "verify", log.topic, "-b", log.cluster.bootstrap]
     check(subprocess.run(verify, env=environment(), check=False).returncode == 7, "verify did not report the loss")
@@ -197,7 +203,7 @@ def repaired(log: Log) -> None:
 
 
 def is_cleaned(log: Log, node: Node) -> bool:
-    stored = b"".join(path.read_bytes() for path in log.segments(node))
+    stored = log.stored(node)
     return b"kiwi" in stored and b"gone" not in stored
 
 
