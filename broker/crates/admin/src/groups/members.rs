@@ -104,12 +104,12 @@ fn streams(group: streams_group_describe::DescribedGroup) -> (String, Result<Vec
     (group.group_id.to_string(), check_described(group.error_code, group.error_message).map(|()| members.collect()))
 }
 
-/// Removes the slash that Java puts before an address.
 /// Only a user who may describe a group's topics gets its members.
 fn check_described(code: i16, message: Option<ByteString>) -> Result<()> {
     check(code, message.as_deref()).map_err(on_topic("Describe"))
 }
 
+/// Removes the slash that Java puts before an address.
 fn host(client_host: &str) -> String {
     client_host.trim_start_matches('/').to_owned()
 }
