@@ -93,7 +93,8 @@ impl State {
         self.ledger.used() == 0 || (needed <= self.ledger.free() && needed <= self.ledger.room(holder))
     }
 
-    /// Of the waiters that fit, removes the one whose client would then hold the least.
+    /// Of the waiters that fit, removes the first one whose client holds the least. If their sizes counted, a large
+    /// one would starve while smaller ones keep coming.
     fn next_waiter(&mut self) -> Option<Waiter> {
         if self.is_fifo {
             let first = self.waiters.first_entry()?;
@@ -102,7 +103,7 @@ impl State {
         let fitting = self.waiters.iter().filter(|(_, waiter)| self.admits_waiter(&waiter.holder, waiter.bytes));
         let (&ticket, _) = fitting.min_by_key(|(_, waiter)| {
             let holding = self.ledger.holding(&waiter.holder);
-            (holding.principal, holding.client + waiter.bytes)
+            (holding.principal, holding.client)
         })?;
         self.waiters.remove(&ticket)
     }

@@ -48,6 +48,19 @@ fn the_waiter_that_holds_the_least_goes_first() {
 }
 
 #[test]
+fn a_waiter_that_fits_is_not_overtaken_by_a_smaller_one() {
+    let pool = Pool::new(Resource::Responses, 1000);
+    let (earlier, later) = (client("earlier"), client("later"));
+    let mut rest = pool.force(&Holder::default(), 1000);
+    let mut large = pin!(pool.lease(&earlier, 150));
+    let mut small = pin!(pool.lease(&later, 100));
+    assert!((&mut large).now_or_never().is_none() && (&mut small).now_or_never().is_none());
+    rest.resize(800);
+    assert!(small.now_or_never().is_none());
+    assert_eq!(large.now_or_never().unwrap().bytes(), 150);
+}
+
+#[test]
 fn leases_above_the_limit_are_granted_one_at_a_time() {
     let pool = Pool::new(Resource::Responses, 1000);
     let _small = pool.force(&client("a"), 10);
