@@ -487,8 +487,10 @@ fn read_epochs(loader: &Loader<'_>, inventory: &Inventory) -> Result<Option<Epoc
     let Some(mut epochs) = files::read_epochs(loader.disk(), loader.dir())? else {
         return Ok(None);
     };
-    // No read checks the batches before the first entry, so none would notice that it starts too late.
-    if let Some((&(_, start), (&base, &len))) = epochs.entries().first().zip(inventory.segments.first_key_value())
+    // No read checks the batches before the first entry, so none would notice that it starts too late. If the file is
+    // empty, the scan adds the first entry near the recovery point.
+    let first_start = epochs.entries().first().map(|(_, start)| *start).or(loader.options.recovery_point);
+    if let Some((start, (&base, &len))) = first_start.zip(inventory.segments.first_key_value())
         && start > base.max(loader.options.log_start_offset)
     {
         let mut cursor = Cursor::new(loader.segment(inventory, base, len).log.get()?, base, 0, len, BATCH_HEADER_LEN);

@@ -163,6 +163,14 @@ fn an_old_epoch_file_is_corrected_from_the_batches() {
 }
 
 #[test]
+fn an_epoch_file_from_before_the_first_batch_is_completed_at_the_start() {
+    let (disk, _) = written();
+    goatq_storage::io::replace_file(&disk, &segment(0).with_file_name("leader-epoch-checkpoint"), b"0\n0\n").unwrap();
+    let (_dir, log) = open_log(&disk);
+    assert_eq!(log.epochs(), [(0, 0), (1, 3), (2, 6), (3, 9), (4, 12), (5, 15)]);
+}
+
+#[test]
 fn equally_wrong_epochs_do_not_outvote_the_next_segment_for_good() {
     let (disk, good) = written();
     [2, 3].into_iter().for_each(|index| disk.flip_bit(&segment(4), index * BATCH_BYTES + 15, 2).unwrap());
