@@ -106,9 +106,13 @@ impl FailedDisk {
     /// Shrinks the thin device to slightly more than it holds.
     fn shrink(&self, id: i32) -> anyhow::Result<()> {
         let (_, mount_point) = self.thin.iter().find(|(node, _)| *node == id).context("no device")?;
-        let space = rustix::fs::statvfs(mount_point)?;
-        let used = (space.f_blocks - space.f_bfree) * space.f_frsize;
-        self.resize(id, &(used + (512 << 10)).to_string())
+        let attempt = || {
+            let space = rustix::fs::statvfs(mount_point)?;
+            let used = (space.f_blocks - space.f_bfree) * space.f_frsize;
+            self.resize(id, &(used + (512 << 10)).to_string())
+        };
+        // The kernel refuses the size if the node has written more than that meanwhile.
+        (0..10).fold(attempt(), |outcome, _| outcome.or_else(|_| attempt()))
     }
 }
 
