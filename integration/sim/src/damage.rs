@@ -218,7 +218,7 @@ impl Injector {
             Kind::Deletion => disk.remove_file(&path).and(disk.sync_dir(path.parent()?)).ok()?,
             Kind::ReadError => disk.make_unreadable(&path, block.start as u64..block.end as u64).ok()?,
         }
-        if !self.may_move_records && batch.is_some() && has_moved_within_gap(&path, &before, &content) {
+        if !self.may_move_records && batch.is_some() && has_moved_within_gap(&disk, &path, &before, &content) {
             return None;
         }
         if !matches!(damage.kind, Kind::Deletion | Kind::ReadError) {
@@ -251,8 +251,8 @@ fn saved_high_watermark(disk: &SimDisk, (topic, index): &PartitionKey) -> Option
     std::str::from_utf8(&content).ok()?.lines().find_map(|line| line.strip_prefix(&prefix)?.parse().ok())
 }
 
-/// Returns whether a batch of records has another offset, and the segment's offsets are still in order.
-fn has_moved_within_gap(path: &Path, before: &Bytes, after: &[u8]) -> bool {
+/// Returns whether a batch of records has another offset, and the log's offsets are still in order.
+fn has_moved_within_gap(disk: &SimDisk, path: &Path, before: &Bytes, after: &[u8]) -> bool {
     let headers = |segment: &Bytes| Vec::from_iter(split(segment).map_while(Result::ok).map(|batch| *batch.header()));
     let (before, after) = (headers(before), headers(&Bytes::copy_from_slice(after)));
     let Some(index) = before.iter().zip(&after).position(|(old, new)| old.base_offset != new.base_offset) else {
@@ -261,9 +261,19 @@ fn has_moved_within_gap(path: &Path, before: &Bytes, after: &[u8]) -> bool {
     let segment_start = path.file_stem().and_then(|stem| stem.to_str()?.parse().ok()).unwrap_or(0);
     let start = before[..index].last().map_or(segment_start, BatchHeader::next_offset);
     let moved = &after[index];
-    let fits =
-        moved.base_offset >= start && before.get(index + 1).is_some_and(|next| moved.last_offset() < next.base_offset);
+    let end = match before.get(index + 1) {
+        Some(next) => Some(next.base_offset),
+        // A segment must not end early, but its last batch can move up into a jump.
+        None if moved.base_offset > before[index].base_offset => next_segment_start(disk, path, segment_start),
+        None => None,
+    };
+    let fits = moved.base_offset >= start && end.is_some_and(|end| moved.last_offset() < end);
     fits && moved.crc == before[index].crc && moved.record_count > 0 && !moved.is_control()
+}
+
+fn next_segment_start(disk: &SimDisk, path: &Path, start: i64) -> Option<i64> {
+    let files = disk.list(path.parent()?).ok()?;
+    files.iter().filter_map(|file| file.name.strip_suffix(".log")?.parse().ok()).filter(|base| *base > start).min()
 }
 
 fn batch_ranges(segment: &Bytes) -> Vec<Range<usize>> {
