@@ -5,6 +5,7 @@ use std::process::ExitCode;
 
 use anyhow::{Context, ensure};
 use clap::Args;
+use goatq_admin::cluster::QuorumReplica;
 use goatq_admin::configs::{ConfigEntry, min_in_sync, value_of};
 use goatq_admin::elections::ElectionType;
 use goatq_admin::topics::{Partition, Topic};
@@ -21,6 +22,7 @@ use crate::table::{count, list};
 
 /// The most partitions that a message names.
 const MAX_EXAMPLES: usize = 5;
+const REMEDY: &str = "Do not stop them until the other nodes are back, and out of maintenance";
 
 type TopicConfigs = BTreeMap<String, Result<Vec<ConfigEntry>, AdminError>>;
 
@@ -46,6 +48,23 @@ async fn partitions(admin: &Admin, matches: impl Fn(&Partition) -> bool) -> anyh
         found.extend(topic.partitions.iter().filter(|it| matches(it)).map(|it| (topic.name.clone(), it.partition)));
     }
     Ok(found)
+}
+
+/// Fails if the quorum needs one of `ids`. The voters in `awaited` count as running even if they are silent.
+fn check_quorum(
+    ids: &[i32],
+    voters: &[QuorumReplica],
+    maintained: &BTreeSet<i32>,
+    awaited: &[i32],
+) -> anyhow::Result<()> {
+    let running = voters.iter().filter(|voter| voter.responsive || awaited.contains(&voter.id));
+    let others = running.filter(|voter| !maintained.contains(&voter.id)).count();
+    ensure!(
+        others * 2 > voters.len() || !voters.iter().any(|voter| ids.contains(&voter.id)),
+        "without the brokers, only {others} of {} voters would run. {REMEDY}",
+        voters.len()
+    );
+    Ok(())
 }
 
 impl Maintenance {
@@ -118,16 +137,23 @@ impl Maintenance {
         self.await_others(admin, maintained, started).await
     }
 
-    /// Waits until the disks that `fsync-majority` needs without the brokers have no backlog.
+    /// Waits until the quorum can spare the brokers, and the disks that `fsync-majority` then needs have no backlog.
     async fn await_others(&self, admin: &Admin, maintained: &BTreeSet<i32>, started: Instant) -> anyhow::Result<()> {
         let configs = BTreeMap::from_iter(admin.all_topic_configs().await?);
         let mut targets = SyncTargets::default();
         // Under load, no disk passes before it has had time to reach a target.
         let timeout = self.args.wait.unwrap_or(DEFAULT_WAIT).max(started.elapsed() + TARGET_LIFETIME);
         poll(None, async || {
+            let voters = admin.quorum().await?.voters;
+            if let Err(refusal) = check_quorum(&self.ids, &voters, maintained, &[]) {
+                // A voter with a saturated disk can be silent for a few seconds. Its broker still sends heartbeats.
+                check_quorum(&self.ids, &voters, maintained, &admin.cluster().await?.live_brokers())?;
+                ensure!(started.elapsed() < timeout, refusal);
+                return Ok(Some("waiting for the other voters to respond".to_owned()));
+            }
             // A slow replica may leave the ISR meanwhile.
             let topics = admin.topics(None).await?;
-            self.check_others(admin, maintained, &topics, &configs).await?;
+            self.check_writes(maintained, &topics, &configs)?;
             let needs = self.needed_disks(maintained, &topics, &configs);
             if needs.is_empty() {
                 return Ok(None);
@@ -168,22 +194,8 @@ impl Maintenance {
         needs
     }
 
-    /// Fails if the quorum or `acks=all` writes need the brokers.
-    async fn check_others(
-        &self,
-        admin: &Admin,
-        maintained: &BTreeSet<i32>,
-        topics: &[Topic],
-        configs: &TopicConfigs,
-    ) -> anyhow::Result<()> {
-        const REMEDY: &str = "Do not stop them until the other nodes are back, and out of maintenance";
-        let voters = admin.quorum().await?.voters;
-        let others = voters.iter().filter(|voter| voter.responsive && !maintained.contains(&voter.id)).count();
-        ensure!(
-            others * 2 > voters.len() || !voters.iter().any(|voter| self.ids.contains(&voter.id)),
-            "without the brokers, only {others} of {} voters would run. {REMEDY}",
-            voters.len()
-        );
+    /// Fails if `acks=all` writes need the brokers.
+    fn check_writes(&self, maintained: &BTreeSet<i32>, topics: &[Topic], configs: &TopicConfigs) -> anyhow::Result<()> {
         for topic in topics {
             let Some(entries) = configs.get(&topic.name) else { continue };
             let minimum = min_in_sync(entries.as_ref().map_err(Clone::clone)?, topic.replication_factor());
@@ -222,5 +234,20 @@ impl Maintenance {
             self.args.note(format!("The brokers cannot take {left} yet. Run `goatq cluster elect-leaders` later."));
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use goatq_protocol::Uuid;
+
+    use super::*;
+
+    #[test]
+    fn a_silent_voter_is_awaited_only_while_its_broker_runs() {
+        let voters = [1, 2, 3].map(|id| QuorumReplica { id, directory_id: Uuid::ZERO, lag: None, responsive: id != 3 });
+        let check = |awaited: &[i32]| check_quorum(&[1], &voters, &[1].into(), awaited);
+        assert!(check(&[]).is_err() && check(&[1, 2, 3]).is_ok());
+        assert!(check(&[1, 2]).unwrap_err().to_string().contains("only 1 of 3 voters would run"));
     }
 }
