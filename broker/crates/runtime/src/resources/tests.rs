@@ -50,7 +50,8 @@ fn the_waiter_that_holds_the_least_goes_first() {
 #[test]
 fn a_waiter_that_fits_is_not_overtaken_by_a_smaller_one() {
     let pool = Pool::new(Resource::Responses, 1000);
-    let (earlier, later) = (client("earlier"), client("later"));
+    let earlier = client("earlier");
+    let later = client("later");
     let mut rest = pool.force(&Holder::default(), 1000);
     let mut large = pin!(pool.lease(&earlier, 150));
     let mut small = pin!(pool.lease(&later, 100));
