@@ -551,9 +551,10 @@ fn recover_log_end(
     let file = segment.log.get()?;
     let size = last.writer.size();
     // Zero padding in the last block can stay, because the next write starts there.
-    let longer = !segment.is_padded() && file.len()? != size;
+    let allowed = if segment.is_padded() { size.next_multiple_of(BLOCK) } else { size };
+    let longer = !(size..=allowed).contains(&file.len()?);
     if longer {
-        if loader.has_batch_after(file.clone(), segment.base_offset, size, last.end)? {
+        if !segment.is_padded() && loader.has_batch_after(file.clone(), segment.base_offset, size, last.end)? {
             loader.note_loss(&mut parts.loss, Loss::default())?;
             loader.set_aside_from(&segment, size)?;
         }
