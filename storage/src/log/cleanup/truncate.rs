@@ -85,6 +85,8 @@ impl Log {
     /// itself is below the log start offset, this acts like [`Self::truncate_fully_and_start_at`]. Durable on return.
     /// Blocks.
     pub fn truncate_to(&self, offset: i64) -> Result<(), LogError> {
+        // In a suspect segment, a gap before `offset` would stay as a hole.
+        self.settle_suspicion(offset);
         let _structure = self.structure.lock();
         let (start, end, recovery_point, segment, view) = {
             let mut state = self.state.lock();

@@ -96,6 +96,15 @@ impl Log {
         Ok(damaged)
     }
 
+    /// Inspects the segment with this offset if it is suspect. After an error, it stays so. Blocks.
+    pub(in crate::log) fn settle_suspicion(&self, offset: i64) {
+        let segment = self.settled_state().segment_at(offset);
+        let is_suspect = segment.condition.lock().is_suspect;
+        if is_suspect && self.inspect_segment(&segment).is_ok() {
+            self.update_is_damaged();
+        }
+    }
+
     /// Seals and checkpoints the segment with this offset. Returns its offsets, unless it is gone. Blocks.
     #[doc(hidden)]
     pub fn seal_for_repair(&self, offset: i64, now_ms: i64) -> Result<Option<Range<i64>>, LogError> {

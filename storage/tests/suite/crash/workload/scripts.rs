@@ -1,7 +1,7 @@
 //! Cases that the random workload reaches too rarely. Each script fails unless it reaches its case. The seeds vary the
 //! records, the timing and what survives a crash.
 
-use goatq_storage::io::Disk;
+use goatq_storage::io::{Disk, OpenMode, direct::ALIGNMENT};
 
 use super::*;
 use crate::bench::dir;
@@ -89,6 +89,34 @@ fn a_log_recovers_from_a_failed_truncation_of_all_its_records() {
             run.restart_after(End::Crash);
             assert_eq!(run.bench().log.log_start_offset(), 4, "{fault:?}, seed {seed}");
         }
+    }
+}
+
+#[test]
+fn a_passing_read_error_does_not_turn_a_gap_into_a_hole() {
+    for seed in 0..SEEDS {
+        let mut run = follower_starting_at(seed, 0);
+        run.bench().disk.inject(Fault::FailReads(".log".into()));
+        assert!(!run.truncate_to(8));
+        assert!(run.bench().log.is_damaged(), "the segment is not suspect");
+        run.bench().disk.clear_faults();
+        assert!(run.truncate_to(8));
+        assert_eq!((run.bench().log.log_end_offset(), run.bench().log.is_damaged()), (6, false));
+        run.restart_after(End::Crash);
+    }
+}
+
+#[test]
+fn recovery_removes_whole_blocks_of_zeros() {
+    for seed in 0..SEEDS {
+        let mut run = new_log(seed, CleanupPolicy::DELETE);
+        write(&mut run, BatchOptions::default());
+        run.commit_round();
+        // A file's new length can reach the disk without the data.
+        let segment = run.bench().disk.open(&dir().join(format!("{:020}.log", 0)), OpenMode::Create).unwrap();
+        segment.truncate(3 * ALIGNMENT as u64).unwrap();
+        segment.sync_now().unwrap();
+        run.restart_after(End::Crash);
     }
 }
 
