@@ -81,7 +81,9 @@ write_keys() { # count; writes each key twice
   { seq "$1" && seq "$1"; } | sed 's/$/:value/' >"$DATA/records"
   "$GOATQ" topic produce t -K : -b "$bootstrap" <"$DATA/records" 2>&1
 }
-compacted() { [ "$(cat "$DATA"/*/node.log | grep 'log compacted' | grep -oE '\bt-[0-9]+' | sort -u | wc -l)" = "$1" ]; }
+# The cleaner replaces a segment's file, which changes its inode.
+first_segments() { find "$DATA" -ignore_readdir_race -path '*/t-*/00000000000000000000.log' -printf '%i %p\n'; }
+compacted() { [ "$(first_segments | grep -cvxFf "$DATA/dirty")" = "$1" ]; }
 # The cleaner skips the active segment, and only a write rolls it.
 roll() { # partitions
   "$GOATQ" topic alter t -c segment.ms=5000 -b "$bootstrap"
@@ -89,6 +91,7 @@ roll() { # partitions
   write_keys $(($1 * 20))
 } >/dev/null
 compact() { # partitions
+  first_segments >"$DATA/dirty"
   "$GOATQ" topic alter t -c cleanup.policy=compact -b "$bootstrap"
   wait_for compacted "$1"
 }
