@@ -135,10 +135,8 @@ impl Damage {
     /// in the last segment with records. Recovery also gives up unreadable bytes only in a log known to be replicated.
     fn needs_saved_offset(self, disk: &SimDisk, path: &Path, content: &Bytes, at: usize) -> Option<i64> {
         let (name, files) = (path.file_name()?.to_str()?, disk.list(path.parent()?).ok()?);
-        if !name.ends_with(".log") {
-            return None;
-        }
-        let later = files.iter().filter(|file| file.name.ends_with(".log") && file.name.as_str() > name);
+        let base = base_offset(name)?;
+        let later = files.iter().filter(|file| base_offset(&file.name) > Some(base));
         let mut later = later.filter_map(|file| disk.inspect(&path.with_file_name(&file.name)).ok());
         if later
             .any(|content| split(&content.into()).next().is_some_and(|it| it.is_ok_and(|it| it.verify_crc().is_ok())))
@@ -258,7 +256,7 @@ fn has_moved_within_gap(disk: &SimDisk, path: &Path, before: &Bytes, after: &[u8
     let Some(index) = before.iter().zip(&after).position(|(old, new)| old.base_offset != new.base_offset) else {
         return false;
     };
-    let segment_start = path.file_stem().and_then(|stem| stem.to_str()?.parse().ok()).unwrap_or(0);
+    let segment_start = path.file_name().and_then(|name| base_offset(name.to_str()?)).unwrap_or(0);
     let start = before[..index].last().map_or(segment_start, BatchHeader::next_offset);
     let moved = &after[index];
     let end = match before.get(index + 1) {
@@ -273,7 +271,12 @@ fn has_moved_within_gap(disk: &SimDisk, path: &Path, before: &Bytes, after: &[u8
 
 fn next_segment_start(disk: &SimDisk, path: &Path, start: i64) -> Option<i64> {
     let files = disk.list(path.parent()?).ok()?;
-    files.iter().filter_map(|file| file.name.strip_suffix(".log")?.parse().ok()).filter(|base| *base > start).min()
+    files.iter().filter_map(|file| base_offset(&file.name)).filter(|base| *base > start).min()
+}
+
+/// Returns `None` unless the name is that of a segment's `.log` file.
+fn base_offset(name: &str) -> Option<i64> {
+    name.strip_suffix(".log")?.parse().ok()
 }
 
 fn batch_ranges(segment: &Bytes) -> Vec<Range<usize>> {

@@ -112,7 +112,12 @@ impl FailedDisk {
             self.resize(id, &(used + (512 << 10)).to_string())
         };
         // The kernel refuses the size if the node has written more than that meanwhile.
-        (0..10).fold(attempt(), |outcome, _| outcome.or_else(|_| attempt()))
+        for _ in 0..10 {
+            if attempt().is_ok() {
+                return Ok(());
+            }
+        }
+        attempt()
     }
 }
 
