@@ -81,9 +81,9 @@ impl Log {
     }
 
     /// Removes everything from `offset` on. The log then ends at `offset`, or at the start of the batch that contained
-    /// it. If that batch starts below the log start offset, the log becomes empty at its start offset. If `offset`
-    /// itself is below the log start offset, this acts like [`Self::truncate_fully_and_start_at`]. Durable on return.
-    /// Blocks.
+    /// it. If that is below the log start offset or the first segment, the log becomes empty at its start offset. If
+    /// `offset` itself is below the log start offset, this acts like [`Self::truncate_fully_and_start_at`]. Durable on
+    /// return. Blocks.
     pub fn truncate_to(&self, offset: i64) -> Result<(), LogError> {
         // In a suspect segment, a gap before `offset` would stay as a hole.
         self.settle_suspicion(offset);
@@ -105,7 +105,10 @@ impl Log {
         // The batch that contains `offset` is removed whole, so the next append may start below `offset`.
         let point =
             self.truncation_point(&segment, view.clone(), offset).inspect_err(|_| self.suspect_segment(&segment))?;
-        if point.offset < start {
+        // After a jump, the first segment may begin above the log start offset. Recovery would take a narrower gap there
+        // for missing segments.
+        let first = self.state.lock().first_base_offset();
+        if point.offset < start.max(first) {
             return self.restart_at(start, ProducerState::default());
         }
         // Outside the state lock, because this may copy most of a segment.

@@ -160,6 +160,18 @@ fn a_wrong_epoch_in_the_last_batch_before_a_jump_is_repaired() {
 }
 
 #[test]
+fn a_truncation_into_a_jump_before_the_first_batch_empties_the_log() {
+    let disk = SimDisk::new(1);
+    let (dir, log) = open_log(&disk);
+    log.append(vec![unique(3 * BILLION)], REPLICATED).unwrap();
+    log.truncate_to(BILLION).unwrap();
+    assert_eq!(log.log_end_offset(), 0);
+    log.append(vec![unique(BILLION)], REPLICATED).unwrap();
+    crate::bench::wait(dir.commit().commit_round());
+    assert_eq!(intact_offsets(&open_log(&disk.crash()).1), [BILLION]);
+}
+
+#[test]
 fn the_cleaner_leaves_a_batch_before_a_jump() {
     let disk = SimDisk::new(1);
     let (_dir, log) = open_log(&disk);
