@@ -144,10 +144,15 @@ impl Maintenance {
         // Under load, no disk passes before it has had time to reach a target.
         let timeout = self.args.wait.unwrap_or(DEFAULT_WAIT).max(started.elapsed() + TARGET_LIFETIME);
         poll(None, async || {
-            let voters = admin.quorum().await?.voters;
+            let mut voters = admin.quorum().await?.voters;
+            let cluster = admin.cluster().await?;
+            // The quorum takes a few seconds to miss a node that has stopped.
+            for voter in &mut voters {
+                voter.responsive &= !cluster.brokers.iter().any(|broker| broker.id == voter.id && broker.fenced);
+            }
             if let Err(refusal) = check_quorum(&self.ids, &voters, maintained, &[]) {
                 // A voter with a saturated disk can be silent for a few seconds. Its broker still sends heartbeats.
-                check_quorum(&self.ids, &voters, maintained, &admin.cluster().await?.live_brokers())?;
+                check_quorum(&self.ids, &voters, maintained, &cluster.live_brokers())?;
                 ensure!(started.elapsed() < timeout, refusal);
                 return Ok(Some("waiting for the other voters to respond".to_owned()));
             }

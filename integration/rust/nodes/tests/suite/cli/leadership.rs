@@ -17,6 +17,15 @@ fn wait_for_leaders(cli: &Cli, topic: &str, is_right: impl Fn(&Value) -> bool) {
 }
 
 #[test]
+fn a_voter_that_has_just_stopped_cannot_stand_in_for_another() {
+    let (mut cluster, cli) = start_cluster(&[]);
+    let controller = cli.json("cluster status")["quorum"]["leader"].clone();
+    let stopped = if controller == 3 { 2 } else { 3 };
+    cluster.node(stopped).terminate().unwrap();
+    cli.fails("cluster maintenance 1", 1, "only 1 of 3 voters");
+}
+
+#[test]
 fn a_broker_in_maintenance_leads_nothing_and_keeps_its_replicas() {
     let (mut cluster, cli) = start_cluster(&[]);
     cli.fails("cluster maintenance 2,3", 1, "only 1 of 3 voters");
