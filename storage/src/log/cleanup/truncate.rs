@@ -118,6 +118,7 @@ impl Log {
             // Recovery would take a recovery point in a gap for a sign of damage.
             self.lower_recovery_point(self.gap_before(point, &segment, view).unwrap_or(point.offset))?;
         }
+        self.save_point_past_compaction(point)?;
         self.truncate_epoch_file(point.offset)?;
         let truncating = self.begin_truncation()?;
         let result = self.truncate_at(point, &mut truncation).and_then(|end| {
@@ -214,6 +215,19 @@ impl Log {
         drop(state);
         self.wake();
         self.checkpoints.lower_recovery_point(&self.name, offset)
+    }
+
+    /// Saves the recovery point if a compacted segment is about to become the last one. The saved point may predate the
+    /// compaction and lie in a gap, which recovery would take for a sign of damage.
+    fn save_point_past_compaction(&self, point: TruncationPoint) -> io::Result<()> {
+        let state = self.state.lock();
+        let is_compacted = state.first_dirty > state.start.max(state.segment_at(point.offset - 1).base_offset);
+        let recovery_point = state.recovery_point;
+        drop(state);
+        if is_compacted {
+            unless_exhausted(self.checkpoints.save_recovery_point(&self.name, recovery_point))?;
+        }
+        Ok(())
     }
 
     /// Stops appends, syncs the log's files and invalidates its journal entries. Nothing has been truncated yet, so a

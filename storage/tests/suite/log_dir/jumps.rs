@@ -172,6 +172,22 @@ fn a_truncation_into_a_jump_before_the_first_batch_empties_the_log() {
 }
 
 #[test]
+fn a_truncation_leaves_no_saved_recovery_point_in_a_compacted_gap() {
+    let disk = SimDisk::new(1);
+    let (dir, log) = open_log(&disk);
+    let append = |offset| log.append(vec![keyed(offset, "k", "v")], REPLICATED).unwrap();
+    append(0);
+    dir.checkpoint(0).unwrap();
+    while log.segment_count() == 1 {
+        append(log.log_end_offset());
+    }
+    compact(&log);
+    let active_base = log.log_end_offset() - 1;
+    log.truncate_to(active_base).unwrap();
+    assert_eq!(intact_offsets(&open_log(&disk.crash()).1), [active_base - 1]);
+}
+
+#[test]
 fn the_cleaner_leaves_a_batch_before_a_jump() {
     let disk = SimDisk::new(1);
     let (_dir, log) = open_log(&disk);
