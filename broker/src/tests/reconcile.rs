@@ -1,21 +1,25 @@
 //! Transitions that a running cluster does not produce on demand. `integration/rust/nodes/tests/suite/data_safety`
 //! covers the others.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use goatq_cluster::metadata::plan::PartitionKey;
 use goatq_cluster::metadata::reconcile::{Reconciler, Transition};
-use goatq_controller::decide::topics::{CreateTopics, NewTopic};
+use goatq_controller::decide::topics::{CreateTopics, DeleteTopics, NewTopic, TopicReference};
+use goatq_controller::decide::undelete::HideTopics;
 use goatq_controller::entropy::Entropy;
 use goatq_controller::image::MetadataImage;
 use goatq_controller::record::{PartitionChangeRecord, PartitionRecord, RemoveTopicRecord, TopicRecord};
 use goatq_controller::replay::replay;
+use goatq_controller::topic_name::hidden;
 use goatq_partition::directories::LogLocation;
 use goatq_protocol::Uuid;
 use goatq_runtime::clock::SystemClock;
 use goatq_storage::commit::group_commit::NoListener;
 use goatq_storage::config::LogConfig;
 use goatq_storage::io::sim::SimDisk;
+use goatq_storage::io::{Disk, replace_file};
 use goatq_storage::log_dir::LogRequest;
 use parking_lot::Mutex;
 
@@ -170,4 +174,48 @@ async fn the_checkpoints_of_a_deleted_topics_log_prove_no_loss_of_its_successor(
         assert!(dir.open_log(request, 0).unwrap().loss().is_some(), "the folder may have replaced the successor's");
         running.shutdown().await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_log_that_cannot_follow_a_rename_without_its_topic_id_reports_a_loss() {
+    let (other, _) = start().await;
+    let topic = NewTopic { partitions: 2, replication_factor: 1, ..NewTopic::named("t") };
+    other.node().submit(CreateTopics { topics: vec![topic], validate_only: false }).await.unwrap();
+    let delete = DeleteTopics { topics: vec![TopicReference { name: Some("t".into()), id: Uuid::ZERO }] };
+    other.node().submit(HideTopics { delete, now_ms: i64::MAX / 2, retention_ms: 1000 }).await.unwrap();
+    let is_hidden = |image: &Arc<MetadataImage>| image.topics.deletions().iter().next().is_some();
+    let mut image = MetadataImage::clone(&other.node().applied.watch().wait_for(is_hidden).await.unwrap());
+    other.shutdown().await;
+    let topic_id = image.topics.deletions().iter().next().unwrap().topic_id;
+
+    let disk = SimDisk::new(2);
+    start_on(disk.clone(), "/a", 2).await.0.shutdown().await;
+    let disk = disk.restart();
+    disk.create_dir_all(Path::new("/a/t-0")).unwrap();
+    replace_file(&disk, Path::new("/a/t-0/partition.metadata"), &[0; 43]).unwrap();
+    let (running, reconciler) = start_on(disk, "/a", 3).await;
+    let id = running.node().id;
+    for partition_id in [0, 1] {
+        let change = PartitionChangeRecord {
+            topic_id,
+            partition_id,
+            replicas: Some(vec![id, id + 1]),
+            directories: Some(vec![Uuid::ZERO; 2]),
+            ..Default::default()
+        };
+        replay(&mut image, &change.into()).unwrap();
+    }
+    reconciler.adopt(Transition { before: &image, after: &image });
+    let reports_loss = |partition| {
+        let request = LogRequest {
+            topic: hidden(topic_id).to_string(),
+            partition,
+            topic_id: Some(topic_id),
+            config: LogConfig::default(),
+            listener: Arc::new(NoListener),
+        };
+        reconciler.directories.open()[0].open_log(request, 0).unwrap().loss().is_some()
+    };
+    assert_eq!([0, 1].map(reports_loss), [true, false]);
+    running.shutdown().await;
 }

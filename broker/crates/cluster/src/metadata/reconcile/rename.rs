@@ -135,14 +135,18 @@ impl Reconciler {
             let name = &deletion.current_name;
             let hidden = hidden(deletion.topic_id);
             let count = image.topics.any_by_name(name).map_or(0, |topic| topic.partition_count());
-            let assigned = (0..count).filter(|index| self.assignment(image, name, *index).is_some());
-            for index in assigned.filter(|index| !is_found(&(name.clone(), *index))) {
+            for index in (0..count).filter(|index| !is_found(&(name.clone(), *index))) {
+                let Some(assigned) = self.assignment(image, name, index) else { continue };
                 for dir in self.directories.open().iter().filter(|dir| dir.folder(name, index).is_none()) {
-                    deletion
-                        .former_names
-                        .iter()
-                        .chain([&hidden])
-                        .for_each(|from| dir.rename_vanished((from, name), index));
+                    // A folder whose topic id is corrupt cannot follow the rename, so it was quarantined.
+                    let mut unidentified = dir.quarantined();
+                    unidentified.retain(|folder| folder.topic_id.is_none() && folder.partition == index);
+                    for from in deletion.former_names.iter().chain([&hidden]) {
+                        dir.rename_vanished((from, name), index);
+                        if unidentified.iter().any(|folder| folder.topic == **from) {
+                            self.suspect_vanished(dir, name, index, assigned);
+                        }
+                    }
                 }
             }
         }
