@@ -141,10 +141,12 @@ impl SegmentRepairer {
     ) -> Result<Compared, HeaderRepairError> {
         let ours = read_local(partition, disputed).await.unwrap_or_default();
         let mut theirs = Vec::new();
+        let mut leader_end = 0;
         // A leader of an earlier release refuses the request, and a damaged one may be unable to read.
         while let Ok(leader) =
             self.read_replica(disputed.leader, partition, end_of(&theirs).max(disputed.offsets.start)).await
         {
+            leader_end = leader.log_end_offset;
             let more = parse(leader.batches).unwrap_or_default();
             let is_last = more.is_empty();
             theirs.extend(more);
@@ -152,8 +154,7 @@ impl SegmentRepairer {
                 break;
             }
         }
-        let shared = ours.iter().zip(&theirs).take_while(|(own, copy)| has_same_records(own, copy)).count();
-        theirs.truncate(shared);
+        theirs.truncate(count_shared(&ours, &theirs, leader_end)?);
         if theirs.iter().any(|batch| batch.header().partition_leader_epoch > partition.leader_epoch()) {
             return Err(HeaderRepairError::EpochAfterLeader);
         }
@@ -196,6 +197,14 @@ async fn read_local(partition: &Partition, end: &LogEnd) -> Result<Vec<Batch>, H
             return Ok(batches);
         }
     }
+}
+
+/// Counts the leading batches that both logs have. Fails if they agree until the leader's reads stop early. This replica
+/// may then have the only good copy of the rest, and may have forgotten in a crash that it was committed.
+fn count_shared(ours: &[Batch], theirs: &[Batch], leader_end: i64) -> Result<usize, HeaderRepairError> {
+    let shared = ours.iter().zip(theirs).take_while(|(own, copy)| has_same_records(own, copy)).count();
+    let has_stopped_early = shared == theirs.len() && needs_more(theirs, leader_end.min(end_of(ours)));
+    if has_stopped_early { Err(HeaderRepairError::LeaderCannotRead) } else { Ok(shared) }
 }
 
 fn has_same_records(own: &Batch, copy: &Batch) -> bool {
@@ -283,6 +292,17 @@ pub(super) mod tests {
         assert_eq!(compare(&ours, &[batch(5, 2, 50), batch(6, 4, 61)], 0), Comparison::OtherRecords);
         assert_eq!(compare(&ours, &[batch(7, 4, 70)], 6), Comparison::OtherRecords);
         assert_eq!(compare(&ours, &[batch(7, 4, 70)], 7), Comparison::SameRecords);
+    }
+
+    #[test]
+    fn records_that_the_leader_cannot_read_do_not_count_as_diverged() {
+        let ours = [batch(5, 1, 50), batch(6, 1, 60), batch(7, 1, 70)];
+        let count = |theirs: &[Batch], leader_end| count_shared(&ours, theirs, leader_end).ok();
+        assert_eq!(count(&[batch(5, 2, 50)], 8), None);
+        assert_eq!(count(&[batch(5, 2, 50)], 6), Some(1));
+        assert_eq!(count(&[batch(5, 2, 50), batch(6, 2, 61)], 8), Some(1));
+        assert_eq!(count(&ours, 9), Some(3));
+        assert_eq!(count(&[], 8), Some(0));
     }
 
     #[test]
