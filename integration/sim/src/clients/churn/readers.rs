@@ -23,19 +23,19 @@ impl Incarnation<'_> {
     /// Fetches from leaders and followers without end.
     pub(super) async fn consume(&self) {
         let mut client = self.churn.client();
-        let mut is_out_of_range = false;
+        let mut misses = 0;
         loop {
-            random_sleep(&mut client.rng, if is_out_of_range { 20 } else { 150 }).await;
+            random_sleep(&mut client.rng, if misses > 0 { 20 } else { 150 }).await;
             let node = client.random_node();
             let Deliveries { log_start, end, .. } = *self.deliveries.borrow();
             let offset = match client.rng.random_range(0..4) {
-                // The response tells where the log starts now.
-                _ if is_out_of_range => end.max(log_start) + client.rng.random_range(0..3),
+                // The response tells where the log starts now. That may be after batches that were never acknowledged.
+                _ if misses > 0 => end.max(log_start) + client.rng.random_range(0..3) + misses / 8 % 32,
                 0 => client.rng.random_range(log_start..=end.max(log_start)),
                 _ => log_start,
             };
             let Some(data) = self.fetch(&mut client, node, offset).await else { continue };
-            is_out_of_range = data.error_code == ErrorCode::OffsetOutOfRange.code();
+            misses = if data.error_code == ErrorCode::OffsetOutOfRange.code() { misses + 1 } else { 0 };
             if data.error_code == 0 {
                 self.judge(|deliveries| judge_fetch(deliveries, node, offset, data));
             }
