@@ -19,6 +19,13 @@ use super::{Incarnation, QUEUE, leader};
 use crate::clients::tiered::aborted_offsets;
 use crate::invariants::delivered::{Deliveries, Reader};
 
+/// Returns how far past the acknowledged end a consumer looks for the log start offset. It begins again at the limit.
+fn probe_distance(misses: i64) -> i64 {
+    const MISSES_PER_OFFSET: i64 = 8;
+    const LIMIT: i64 = 32;
+    misses / MISSES_PER_OFFSET % LIMIT
+}
+
 impl Incarnation<'_> {
     /// Fetches from leaders and followers without end.
     pub(super) async fn consume(&self) {
@@ -30,7 +37,7 @@ impl Incarnation<'_> {
             let Deliveries { log_start, end, .. } = *self.deliveries.borrow();
             let offset = match client.rng.random_range(0..4) {
                 // The response tells where the log starts now. That may be after batches that were never acknowledged.
-                _ if misses > 0 => end.max(log_start) + client.rng.random_range(0..3) + misses / 8 % 32,
+                _ if misses > 0 => end.max(log_start) + client.rng.random_range(0..3) + probe_distance(misses),
                 0 => client.rng.random_range(log_start..=end.max(log_start)),
                 _ => log_start,
             };
