@@ -179,7 +179,7 @@ async fn the_checkpoints_of_a_deleted_topics_log_prove_no_loss_of_its_successor(
 #[tokio::test(flavor = "multi_thread")]
 async fn a_log_that_cannot_follow_a_rename_without_its_topic_id_reports_a_loss() {
     let (other, _) = start().await;
-    let topic = NewTopic { partitions: 2, replication_factor: 1, ..NewTopic::named("t") };
+    let topic = NewTopic { partitions: 3, replication_factor: 1, ..NewTopic::named("t") };
     other.node().submit(CreateTopics { topics: vec![topic], validate_only: false }).await.unwrap();
     let delete = DeleteTopics { topics: vec![TopicReference { name: Some("t".into()), id: Uuid::ZERO }] };
     other.node().submit(HideTopics { delete, now_ms: i64::MAX / 2, retention_ms: 1000 }).await.unwrap();
@@ -191,8 +191,12 @@ async fn a_log_that_cannot_follow_a_rename_without_its_topic_id_reports_a_loss()
     let disk = SimDisk::new(2);
     start_on(disk.clone(), "/a", 2).await.0.shutdown().await;
     let disk = disk.restart();
-    disk.create_dir_all(Path::new("/a/t-0")).unwrap();
-    replace_file(&disk, Path::new("/a/t-0/partition.metadata"), &[0; 43]).unwrap();
+    for folder in ["/a/t-0", "/a/t-2"].map(Path::new) {
+        disk.create_dir_all(folder).unwrap();
+        replace_file(&disk, &folder.join("partition.metadata"), &[0; 43]).unwrap();
+    }
+    // Partition 2 has no other replica, so only its checkpoint keeps it from reusing offsets.
+    replace_file(&disk, Path::new("/a/recovery-point-offset-checkpoint"), b"0\n1\nt 2 83\n").unwrap();
     let (running, reconciler) = start_on(disk, "/a", 3).await;
     let id = running.node().id;
     for partition_id in [0, 1] {
@@ -206,7 +210,7 @@ async fn a_log_that_cannot_follow_a_rename_without_its_topic_id_reports_a_loss()
         replay(&mut image, &change.into()).unwrap();
     }
     reconciler.adopt(Transition { before: &image, after: &image });
-    let reports_loss = |partition| {
+    let loss = |partition| {
         let request = LogRequest {
             topic: hidden(topic_id).to_string(),
             partition,
@@ -214,8 +218,8 @@ async fn a_log_that_cannot_follow_a_rename_without_its_topic_id_reports_a_loss()
             config: LogConfig::default(),
             listener: Arc::new(NoListener),
         };
-        reconciler.directories.open()[0].open_log(request, 0).unwrap().loss().is_some()
+        reconciler.directories.open()[0].open_log(request, 0).unwrap().loss().map(|loss| loss.until)
     };
-    assert_eq!([0, 1].map(reports_loss), [true, false]);
+    assert_eq!([0, 1, 2].map(loss), [Some(None), None, Some(Some(83))]);
     running.shutdown().await;
 }

@@ -93,7 +93,8 @@ impl Reconciler {
                             self.suspect_vanished(dir, current_name, *partition, assigned);
                         }
                     }
-                    None => self.quarantine(dir, (topic, *partition), false, NO_REMOVAL),
+                    // A folder without an id may belong to a renamed topic, whose next log needs the checkpoints.
+                    None => self.quarantine(dir, (topic, *partition), topic_id.is_none(), NO_REMOVAL),
                 }
             }
             self.delete(dir, &removed);
