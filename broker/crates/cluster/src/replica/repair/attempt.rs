@@ -22,7 +22,7 @@ enum RepairError {
     Incomplete(i64),
     #[error("cannot read the source replica: {0}")]
     Source(String),
-    #[error("the leader's log diverges below the high watermark, and the replica does not truncate there: {0}")]
+    #[error("the leader's log diverges at records that may be committed, so the replica keeps them for now: {0}")]
     Disputed(HeaderRepairError),
     #[error(transparent)]
     Log(#[from] LogError),
