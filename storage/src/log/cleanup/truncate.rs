@@ -307,9 +307,9 @@ impl Log {
         let (mut writer, mut end) = match kept.segments.pop() {
             Some(segment) if segment.base_offset == point.segment => {
                 truncation.detach_exposed_file()?;
-                self.truncate_segment(&segment, point.position)?
+                self.truncate_segment(&segment, point.position, point.offset)?
             }
-            Some(segment) => self.truncate_segment(&segment, segment.size())?,
+            Some(segment) => self.truncate_segment(&segment, segment.size(), point.offset)?,
             None => (self.new_segment(point.offset)?, point.offset),
         };
         let last = writer.segment.clone();
@@ -395,8 +395,8 @@ impl Log {
         Ok(())
     }
 
-    /// Truncates a segment, which becomes the active segment.
-    fn truncate_segment(&self, segment: &Arc<Segment>, position: u64) -> io::Result<(SegmentWriter, i64)> {
+    /// Truncates a segment, which becomes the active segment. A batch that claims to pass `end` is corrupt.
+    fn truncate_segment(&self, segment: &Arc<Segment>, position: u64, end: i64) -> io::Result<(SegmentWriter, i64)> {
         let config = self.config();
         let now_ms = self.state.lock().writer.created_ms;
         let mut epochs = self.state.lock().epochs.clone();
@@ -425,7 +425,7 @@ impl Log {
             first_dirty_offset: 0,
         };
         let loader = Loader { resources: &self.resources, options: &options, now_ms };
-        let trust = Trust { below: i64::MAX, truncate_from: i64::MAX, synced: 0, batch_end: None };
+        let trust = Trust { below: i64::MAX, truncate_from: i64::MAX, synced: 0, batch_end: Some(end) };
         let scanned = loader.scan(segment.clone(), trust, &mut epochs);
         let mut scanned = scanned.map_err(|error| match error {
             OpenError::Io(error) => error,

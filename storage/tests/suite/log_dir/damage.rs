@@ -151,6 +151,23 @@ fn a_truncation_into_a_hole_keeps_the_offsets_below_it() {
 }
 
 #[test]
+fn a_truncation_just_after_a_base_offset_that_is_too_high_keeps_the_hole() {
+    for offset in [4, 5, 12, 13] {
+        let (disk, good) = written();
+        disk.flip_bit(&segment(offset / 4 * 4), offset as u64 % 4 * BATCH_BYTES + 7, 1).unwrap();
+        let (_dir, log) = open_log(&disk);
+        assert_eq!(unreadable(&log, &good).first().map(|first| first / 4), Some(offset / 4));
+        log.inspect(0).unwrap();
+        log.truncate_to(offset + 1).unwrap();
+        assert_eq!(log.log_end_offset(), offset + 1);
+        log.inspect(0).unwrap();
+        assert_eq!(unreadable(&log, &good), [offset]);
+        repair(&log, &good, None);
+        assert!(unreadable(&log, &good).is_empty() && log.log_end_offset() == offset + 1, "{offset}");
+    }
+}
+
+#[test]
 fn an_old_epoch_file_is_corrected_from_the_batches() {
     let (disk, good) = written();
     goatq_storage::io::replace_file(&disk, &segment(0).with_file_name("leader-epoch-checkpoint"), b"0\n1\n0 0\n")
