@@ -126,7 +126,9 @@ impl GroupCoordinator {
     /// Checks each idle shard's durable state against a replay of its log. Returns the partition, the leader epoch and
     /// whether they match.
     pub async fn audit(&self) -> Vec<(i32, i32, bool)> {
-        self.runtime.audit(|live, replayed| live.durable() == replayed.durable()).await
+        self.runtime
+            .audit(|live, replayed| live.durable_after_compaction() == replayed.durable_after_compaction())
+            .await
     }
 
     /// Fails all pending calls and unloads all groups. Durable state remains in the log.
