@@ -170,6 +170,8 @@ fn check_lookups(log: &Log, batches: &[Batch]) -> Result<(), String> {
 fn content(log: &Log, batches: &[Batch], start: i64) -> BTreeMap<i64, Bytes> {
     let batches = batches.iter().filter(|batch| batch.header().next_offset() > start);
     if !log.config().cleanup_policy.compact {
+        // A repair closes a narrow gap with an empty batch, which a replica whose gap is wider does not need.
+        let batches = batches.filter(|batch| batch.header().record_count > 0 || batch.header().has_producer_id());
         return batches.map(|batch| (batch.header().base_offset, batch.to_bytes())).collect();
     }
     let data = batches.filter(|batch| !batch.header().is_control());
