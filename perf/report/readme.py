@@ -36,7 +36,7 @@ FIGURES = [
     Figure("Throughput of 16 KiB batches to 100 partitions, on a disk of 50 MB/s", "bandwidth", "MB/s", DEFAULTS),
     Figure("Median latency from producer to consumer, at 200 records/s", "latency", "p50 ms", DEFAULTS),
     Figure("Median write latency while consumers of old records saturate the disk", "replay", "p50 ms", DEFAULTS),
-    Figure("Median latency with replicas in three zones, 2 ms apart, at 500 records/s", "zones", "p50 ms", CLUSTER),
+    Figure("Median latency of one producer at 500 records/s, in three zones 2 ms apart", "zones", "p50 ms", CLUSTER),
     Figure("p99 latency at 100 records/s, while one of three disks takes 200 ms", "slow-disk", "p99 ms", CLUSTER),
     Figure("Time to replace a frozen leader, with default timeouts", "fail-over", "s", CLUSTER),
 ]
