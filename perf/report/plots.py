@@ -6,6 +6,7 @@ from statistics import median
 import matplotlib
 from matplotlib.axes import Axes
 from matplotlib.figure import Figure
+from matplotlib.ticker import LogFormatter
 
 from catalogue import FULL_SPEED, OFFERED_RATES, QUEUE, QUEUES, THROUGHPUT, Row
 from results import Cell, Results, is_starved, values
@@ -41,6 +42,7 @@ def draw_curves(axes: Axes, _: list[Row], series: Series, measure: str) -> None:
         axes.errorbar(spread(cells, "MB/s")[0], medians, whiskers, label=name, color=color(name), marker="o", capsize=3)
     axes.set(xlabel="achieved MB/s", title=f"End-to-end latency, {measure}", yscale="log")
     axes.yaxis.set_major_formatter("{x:g}")
+    axes.yaxis.set_minor_formatter(LogFormatter(minor_thresholds=(2, 0.5)))
     axes.grid(alpha=0.3, which="both")
 
 
