@@ -78,10 +78,15 @@ impl SegmentRepairer {
     pub(super) async fn settle(&self, partition: &Arc<Partition>, disputed: LogEnd) -> Result<(), HeaderRepairError> {
         let committed = partition.high_watermark();
         let is_committed = disputed.offsets.start < committed;
-        let (comparison, theirs) = match is_committed {
-            true => self.compare_committed(partition, &disputed, committed).await?,
-            false => self.compare_uncommitted(partition, &disputed).await?,
+        let compared = match is_committed {
+            true => self.compare_committed(partition, &disputed, committed).await,
+            false => self.compare_uncommitted(partition, &disputed).await,
         };
+        // The follower has truncated since, or has another leader. Its next fetch disputes whatever still diverges.
+        if partition.end_from(disputed.offsets.start) != disputed {
+            return Ok(());
+        }
+        let (comparison, theirs) = compared?;
         let divergence = Divergence { opened: partition.opened_end(), is_committed, comparison: Some(comparison) };
         match divergence.next_step() {
             // The next fetch truncates.
