@@ -195,9 +195,21 @@ async fn a_log_that_cannot_follow_a_rename_without_its_topic_id_reports_a_loss()
         disk.create_dir_all(folder).unwrap();
         replace_file(&disk, &folder.join("partition.metadata"), &[0; 43]).unwrap();
     }
+    let (running, reconciler) = start_on(disk.clone(), "/a", 3).await;
+    let dir = &reconciler.directories.open()[0];
+    let open = |topic: &str, partition| {
+        let request = LogRequest {
+            topic: topic.to_owned(),
+            partition,
+            topic_id: Some(topic_id),
+            config: LogConfig::default(),
+            listener: Arc::new(NoListener),
+        };
+        dir.open_log(request, 0).unwrap()
+    };
     // Partition 2 has no other replica, so only its checkpoint keeps it from reusing offsets.
-    replace_file(&disk, Path::new("/a/recovery-point-offset-checkpoint"), b"0\n1\nt 2 83\n").unwrap();
-    let (running, reconciler) = start_on(disk, "/a", 3).await;
+    dir.set_high_watermarks([(open("t", 2).name(), 83)].into_iter());
+    replace_file(&disk, Path::new("/a/t-2/partition.metadata"), &[0; 43]).unwrap();
     let id = running.node().id;
     for partition_id in [0, 1] {
         let change = PartitionChangeRecord {
@@ -210,16 +222,8 @@ async fn a_log_that_cannot_follow_a_rename_without_its_topic_id_reports_a_loss()
         replay(&mut image, &change.into()).unwrap();
     }
     reconciler.adopt(Transition { before: &image, after: &image });
-    let loss = |partition| {
-        let request = LogRequest {
-            topic: hidden(topic_id).to_string(),
-            partition,
-            topic_id: Some(topic_id),
-            config: LogConfig::default(),
-            listener: Arc::new(NoListener),
-        };
-        reconciler.directories.open()[0].open_log(request, 0).unwrap().loss().map(|loss| loss.until)
-    };
-    assert_eq!([0, 1, 2].map(loss), [Some(None), None, Some(Some(83))]);
+    let loss = |topic: &str, partition| open(topic, partition).loss().map(|loss| loss.until);
+    assert_eq!([0, 1, 2].map(|partition| loss(&hidden(topic_id), partition)), [Some(None), None, Some(Some(83))]);
+    assert_eq!(loss("t", 2), None, "a later topic of that name has lost nothing");
     running.shutdown().await;
 }

@@ -332,6 +332,16 @@ impl LogDir {
         }
     }
 
+    /// Forgets the missing logs that no longer belong here, so that a later topic of the same name reports no loss.
+    #[doc(hidden)]
+    pub fn retain_vanished(&self, belongs: impl Fn(&str, i32) -> bool) {
+        for name in self.checkpoints.vanished_logs() {
+            if parse_partition_dir(&name).is_some_and(|(topic, partition)| !belongs(topic, partition)) {
+                self.checkpoints.forget(&name);
+            }
+        }
+    }
+
     /// Records high watermarks by [`Log::name`], skipping logs that are not open here. The next [`LogDir::maintain`] or
     /// [`LogDir::close_clean`] writes them to Kafka's `replication-offset-checkpoint`.
     pub fn set_high_watermarks<'a>(&self, offsets: impl Iterator<Item = (&'a str, i64)>) {

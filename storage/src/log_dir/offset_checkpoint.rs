@@ -298,6 +298,10 @@ impl OffsetCheckpoints {
         tables.vanished.insert(name.to_owned());
     }
 
+    pub(super) fn vanished_logs(&self) -> BTreeSet<String> {
+        self.tables.lock().vanished.clone()
+    }
+
     /// Records that a log of this name may be missing.
     pub(super) fn suspect_vanished(&self, name: &str) {
         self.tables.lock().suspected.insert(name.to_owned());

@@ -100,6 +100,9 @@ impl Reconciler {
             self.delete(dir, &removed);
         }
         self.rename_vanished(images.after, |name| copies.contains_key(name));
+        for dir in dirs {
+            dir.retain_vanished(|topic, partition| self.assignment(images.after, topic, partition).is_some());
+        }
         self.suspect_unlisted(images.after, |name| copies.contains_key(name));
         for (name, mut copies) in copies {
             // After a move between directories the copy that has moved more often is the newer one. Otherwise the
