@@ -45,7 +45,7 @@ pub(super) fn placeholder(resources: &LogResources, dir: &Path, offsets: Range<i
     let segment = Segment::new(&resources.files, dir, offsets.start, 0, Suffix::None);
     let mut condition = segment.condition.lock();
     condition.is_suspect = true;
-    condition.holes = vec![Hole { offsets, positions: 0..0, cause: Cause::Corrupt }];
+    condition.holes = vec![Hole::new(offsets, 0..0, Cause::Corrupt)];
     drop(condition);
     Arc::new(segment)
 }

@@ -19,6 +19,14 @@ pub(crate) struct Hole {
     pub(crate) offsets: Range<i64>,
     pub(crate) positions: Range<u64>,
     pub(crate) cause: Cause,
+    /// The base offset and CRC in the header of its first batch, if that header can be parsed.
+    pub(crate) first_batch: Option<(i64, u32)>,
+}
+
+impl Hole {
+    pub(crate) fn new(offsets: Range<i64>, positions: Range<u64>, cause: Cause) -> Self {
+        Self { offsets, positions, cause, first_batch: None }
+    }
 }
 
 #[derive(Debug, Default)]

@@ -54,7 +54,7 @@ impl Findings {
             self.contradictions += 1;
             let offsets = floor..header.next_offset();
             let positions = found.position..found.end();
-            self.add(Hole { offsets, positions, cause: Cause::Epoch { crc: header.crc } }, "wrong leader epoch");
+            self.add(Hole::new(offsets, positions, Cause::Epoch { crc: header.crc }), "wrong leader epoch");
         }
     }
 
@@ -189,7 +189,7 @@ impl Log {
             Err(error) if is_lost(&error) => {
                 let cause = if is_unreadable(&error) { Cause::Unreadable } else { Cause::Corrupt };
                 if base < end_offset {
-                    findings.add(Hole { offsets: base..end_offset, positions: 0..size, cause }, error);
+                    findings.add(Hole::new(base..end_offset, 0..size, cause), error);
                 }
                 return Ok(findings);
             }
@@ -219,6 +219,8 @@ impl Log {
                 Err(error @ ScanError::Invalid { .. }) => {
                     let cause = if cursor.is_unreadable() { Cause::Unreadable } else { Cause::Corrupt };
                     cursor.rewind(position, floor);
+                    let first = if cause == Cause::Corrupt { block_on(cursor.clone().next()).ok() } else { None };
+                    let first_batch = first.flatten().map(|found| (found.header.base_offset, found.header.crc));
                     match pass_damage(&mut cursor)? {
                         Some(next) => cursor.rewind(cursor.position(), next),
                         None => cursor.rewind(size, end_offset),
@@ -226,7 +228,7 @@ impl Log {
                     let (position, floor) = unconfirmed.take().unwrap_or((position, floor));
                     let offsets = floor..cursor.floor();
                     let positions = position..cursor.position();
-                    findings.add(Hole { offsets, positions, cause }, error);
+                    findings.add(Hole { offsets, positions, cause, first_batch }, error);
                 }
             }
         }

@@ -22,6 +22,14 @@ impl Log {
             || self.epoch_at(header.base_offset) == Some(header.partition_leader_epoch)
     }
 
+    /// Returns this log's leader epoch for another replica's batch, if a corrupt batch here has its offset and CRC.
+    pub fn epoch_of_corrupt(&self, header: &BatchHeader) -> Option<i32> {
+        let segment = self.state.lock().segment_at(header.base_offset);
+        let wanted = Some((header.base_offset, header.crc));
+        let is_corrupt = segment.condition.lock().holes.iter().any(|hole| hole.first_batch == wanted);
+        if is_corrupt { self.epoch_at(header.base_offset) } else { None }
+    }
+
     /// Returns the CRC of the batch at `offset`, if only its leader epoch is damaged.
     pub fn crc_of_mislabeled(&self, offset: i64) -> Option<u32> {
         let segment = self.state.lock().segment_at(offset);

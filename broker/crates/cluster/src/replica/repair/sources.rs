@@ -1,7 +1,8 @@
 //! Finds a good copy of a record, on another replica or in the object store.
 //!
-//! Any replica may supply a batch that the local log recognizes by its offset and leader epoch. Other batches must be
-//! committed, and come from the ISR. A replica therefore never adopts records of another history.
+//! Any replica may supply a batch that the local log recognizes by its offset, and its leader epoch or CRC. Other batches
+//! must be committed on a replica that has followed every unclean election. A replica therefore never adopts records of
+//! another history.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -129,7 +130,9 @@ impl<'a> Sources<'a> {
         if response.is_uploaded && offset >= self.remote_end {
             return Err(format!("offset {offset} is in the object store, but not yet in this node's metadata"));
         }
-        let batches = self.accepted(offset, response.batches, if is_in_sync { response.high_watermark } else { 0 })?;
+        // A replica cannot join the ISR while the leader's damage keeps it from fetching.
+        let is_current = is_in_sync || response.last_epoch >= self.assigned.unclean_epoch;
+        let batches = self.accepted(offset, response.batches, if is_current { response.high_watermark } else { 0 })?;
         if batches.is_empty() {
             return Ok(Found::Missing { until: response.missing_until });
         }
@@ -150,7 +153,12 @@ impl<'a> Sources<'a> {
         let is_current = log.latest_epoch().unwrap_or(-1) >= self.assigned.unclean_epoch;
         let committed = if is_current { committed_at_source.min(self.partition.high_watermark()) } else { 0 };
         let belongs = |batch: &Batch| batch.header().base_offset < committed || log.recognizes(batch.header());
-        let batches = verified_batches(Records::from_iter([batches])).map_err(|error| error.to_string())?;
+        let mut batches = verified_batches(Records::from_iter([batches])).map_err(|error| error.to_string())?;
+        // A producer may have sent the corrupt batch to two leaders.
+        for batch in batches.iter_mut().filter(|batch| !belongs(batch)) {
+            let Some(epoch) = log.epoch_of_corrupt(batch.header()) else { break };
+            batch.assign(batch.header().base_offset, epoch).map_err(|error| error.to_string())?;
+        }
         if batches.first().is_some_and(|first| !belongs(first)) {
             return Err(format!("its copy of offset {offset} is not yet known to be committed"));
         }

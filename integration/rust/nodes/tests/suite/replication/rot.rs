@@ -223,3 +223,70 @@ fn a_last_batch_that_has_moved_wholly_into_a_gap_is_repaired() {
 fn a_batch_that_has_moved_onto_the_one_before_it_is_repaired() {
     assert_moved_batch_is_repaired(&["a", "b", "b c", "d", "e"], &[0, 2, 4, 5], 4, 3);
 }
+
+/// Stops both replicas of four batches. Gives the leader's last three a later epoch, and flips a byte of the second of
+/// those. The follower cannot join the ISR before the leader has taken its copy.
+fn assert_leader_takes_copy_of_another_epoch(byte: u64, stop_follower: impl Fn(&mut Node)) {
+    const EPOCH_AT: u64 = 12;
+    let mut cluster = Cluster::start_with(3, &["min.insync.replicas=2"]).unwrap();
+    goatq(&cluster.nodes[2], "cluster wait --brokers 3");
+    goatq(&cluster.nodes[2], &format!("topic create {TOPIC} -p 1 -r 2"));
+    goatq(&cluster.nodes[2], &format!("cluster move {TOPIC}:0 --to 1,2"));
+    for value in ["a", "b", "c", "d"] {
+        goatq(&cluster.nodes[2], &format!("topic produce {TOPIC} --value {value}"));
+    }
+    let folder = cluster.node(1).data().join(format!("{TOPIC}-0"));
+    wait_until("the follower has saved its high watermark", || {
+        let saved = std::fs::read_to_string(cluster.node(2).data().join("replication-offset-checkpoint"))?;
+        Ok(saved.contains(&format!("{TOPIC} 0 4")).then_some(()))
+    })
+    .unwrap();
+    stop_follower(cluster.node(2));
+    await_isr_of_first(&cluster.nodes[2], &[1]);
+    assert!(cluster.node(1).terminate().unwrap().success());
+
+    let segment = folder.join("00000000000000000000.log");
+    let positions = batch_positions(&segment).unwrap();
+    let content = std::fs::read(&segment).unwrap();
+    let epoch = split(&content.clone().into()).next().unwrap().unwrap().header().partition_leader_epoch;
+    let file = OpenOptions::new().write(true).open(&segment).unwrap();
+    for offset in 1..4 {
+        file.write_all_at(&(epoch + 1).to_be_bytes(), positions[&offset] + EPOCH_AT).unwrap();
+    }
+    std::fs::write(folder.join("leader-epoch-checkpoint"), format!("0\n2\n{epoch} 0\n{} 1\n", epoch + 1)).unwrap();
+    let flipped = positions[&2] + byte;
+    file.write_all_at(&[content[flipped as usize] ^ 1], flipped).unwrap();
+    cluster.node(1).restart().unwrap();
+    cluster.node(2).restart().unwrap();
+
+    await_isr_of_first(&cluster.nodes[2], &[1, 2]);
+    assert_eq!(goatq(&cluster.nodes[2], &format!("topic consume {TOPIC} -e")), "a\nb\nc\nd\n");
+}
+
+fn await_isr_of_first(node: &Node, expected: &[i32]) {
+    wait_until("the ISR has changed", || {
+        let (_, output) = crate::mirror::goatq(node, &format!("topic describe {TOPIC} --json"));
+        let described: serde_json::Value = serde_json::from_str(&output)?;
+        let mut isr: Vec<i32> = serde_json::from_value(described["partitions"][0]["isr"].clone())?;
+        isr.sort_unstable();
+        anyhow::ensure!(isr == expected, "{output}");
+        Ok(Some(()))
+    })
+    .unwrap();
+}
+
+/// A producer has sent the batches to both leaders. The follower does not know that any is committed.
+#[test]
+fn a_corrupt_batch_is_repaired_from_a_duplicate_of_an_earlier_epoch() {
+    const RECORDS_AT: u64 = 65;
+    assert_leader_takes_copy_of_another_epoch(RECORDS_AT, |follower| {
+        follower.kill().unwrap();
+        std::fs::remove_file(follower.data().join("replication-offset-checkpoint")).unwrap();
+    });
+}
+
+#[test]
+fn a_replica_outside_the_isr_supplies_a_committed_batch() {
+    const CRC_AT: u64 = 17;
+    assert_leader_takes_copy_of_another_epoch(CRC_AT, |follower| assert!(follower.terminate().unwrap().success()));
+}
