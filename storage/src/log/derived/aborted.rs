@@ -49,6 +49,9 @@ impl Log {
             let matters = |segment: &&Arc<Segment>| segment.has_txns() || !segment.trusts_txns_from(offsets.start);
             segments_from(&state, offsets.start).filter(matters).cloned().collect()
         };
+        if self.may_have_uncompacted_copy(&offsets) {
+            return None;
+        }
         let mut found = Vec::new();
         for segment in segments {
             if segment.read_trusted_txns(&offsets, &mut found).await? {
@@ -56,6 +59,18 @@ impl Log {
             }
         }
         Some(found)
+    }
+
+    /// Returns whether a compacted segment's file has changed its length. A copy from before the compaction has aborted
+    /// records that the indexes may no longer list.
+    fn may_have_uncompacted_copy(&self, offsets: &Range<i64>) -> bool {
+        let state = self.state.lock();
+        let end = offsets.end.min(state.first_dirty).min(state.writer.segment.base_offset);
+        let compacted = segments_from(&state, offsets.start).take_while(|segment| segment.base_offset < end);
+        let compacted: Vec<Arc<Segment>> = compacted.filter(|segment| !segment.is_padded()).cloned().collect();
+        drop(state);
+        let len_of = |segment: &Segment| segment.log.get().and_then(|file| file.len());
+        compacted.iter().any(|segment| len_of(segment).is_ok_and(|len| len != segment.size()))
     }
 
     /// Returns the index entries that overlap `offsets`, unverified.
