@@ -288,7 +288,8 @@ impl LogDir {
         // Old releases delete segments before they save the log start offset, and may have crashed in between.
         let has_crashed = untouched && self.last_shutdown == LastShutdown::Unclean;
         let is_start_saved = !(has_crashed && self.checkpoints.predate_checksums);
-        let hints = OpenHints { is_start_saved, high_watermark, ..hints };
+        let is_start_lost = untouched && self.checkpoints.has_lost_starts;
+        let hints = OpenHints { is_start_saved, is_start_lost, high_watermark, ..hints };
         let options = OpenOptions {
             dir: self.path.join(&name),
             topic_id: request.topic_id,

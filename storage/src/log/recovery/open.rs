@@ -68,6 +68,8 @@ pub(crate) struct OpenHints {
     pub(crate) synced: BTreeSet<i64>,
     /// The log start offset was saved before any segment was deleted.
     pub(crate) is_start_saved: bool,
+    /// The file with the saved log start offsets is missing or corrupt.
+    pub(crate) is_start_lost: bool,
     /// The saved high watermark, which only a log with other replicas has.
     pub(crate) high_watermark: Option<i64>,
 }
@@ -199,7 +201,7 @@ impl Loader<'_> {
             // On a full disk, readers report the gaps until a later start succeeds.
             unless_exhausted(self.adopt_jumps(&mut inventory))?;
         }
-        let missing_from = if is_start_saved { self.missing_head(&inventory)? } else { None };
+        let missing_from = if is_start_saved { self.missing_head(&inventory, hints)? } else { None };
         if let Some((base, first)) = missing_from.zip(inventory.segments.keys().next().copied())
             && is_wide(base, first)
         {
@@ -210,7 +212,7 @@ impl Loader<'_> {
 
     /// Returns a base offset for the oldest segments if they are missing, which takes two witnesses: both the saved log
     /// start offset and the leader epoch file lie below the first segment.
-    fn missing_head(&self, inventory: &Inventory) -> Result<Option<i64>, OpenError> {
+    fn missing_head(&self, inventory: &Inventory, hints: &OpenHints) -> Result<Option<i64>, OpenError> {
         let start = self.options.log_start_offset;
         let Some(first) = inventory.segments.keys().next().copied().filter(|first| start < *first) else {
             return Ok(None);
@@ -221,7 +223,8 @@ impl Loader<'_> {
             Some(Some((_, oldest))) => (oldest < first).then_some(oldest.min(start).max(lowest)),
             // A crash interrupted a restart at a new offset.
             Some(None) if inventory.segments.values().all(|len| *len == 0) => None,
-            _ => inventory.anchors.lacks_batches(start, first).then_some(lowest),
+            // Only the real log start offset can show that the gap is a jump.
+            _ => (hints.is_start_lost || inventory.anchors.lacks_batches(start, first)).then_some(lowest),
         })
     }
 

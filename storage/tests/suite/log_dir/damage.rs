@@ -7,9 +7,10 @@ use std::ops::Range;
 use goatq_protocol::record::control::{EndTxnMarker, end_txn_marker};
 use goatq_storage::config::Durability;
 use goatq_storage::error::ReadError;
+use goatq_storage::log::CompactOptions;
 
 use super::*;
-use crate::bench::batches_of;
+use crate::bench::{batches_of, wait};
 
 const END: i64 = 16;
 const BATCH_BYTES: u64 = 70;
@@ -222,6 +223,96 @@ fn after_a_crash_damage_below_the_high_watermark_costs_no_later_batch() {
         disk.flip_bit(&segment(offset / 4 * 4), offset as u64 % 4 * BATCH_BYTES + 65, 0).unwrap();
         assert_found_and_repaired(&disk, &good, offset..offset + 1, &format!("offset {offset}"));
     }
+}
+
+#[test]
+fn a_corrupt_batch_is_known_by_the_crc_in_its_header() {
+    let (disk, good) = written();
+    disk.flip_bit(&segment(4), 2 * BATCH_BYTES + 65, 0).unwrap();
+    let (_dir, log) = open_log(&disk);
+    log.suspect(6);
+    log.inspect(0).unwrap();
+    let epoch_of = |content: usize, offset| {
+        let mut copy = good[content].clone();
+        copy.assign(offset, 0).unwrap();
+        log.epoch_of_corrupt(copy.header())
+    };
+    assert_eq!([epoch_of(6, 6), epoch_of(7, 6), epoch_of(6, 7), epoch_of(7, 7)], [Some(2), None, None, None]);
+}
+
+#[test]
+fn without_recovery_points_only_an_uncommitted_gap_before_no_batch_ends_the_log() {
+    for (high_watermark, last_batches, end) in [(10, 0, 10), (11, 0, 12), (10, 4, END)] {
+        let (disk, good) = written();
+        for file in [".kafka_cleanshutdown", "recovery-point-offset-checkpoint"] {
+            disk.remove_file(&Path::new(DIR).join(file)).unwrap();
+        }
+        let path = Path::new(DIR).join("replication-offset-checkpoint");
+        goatq_storage::io::replace_file(&disk, &path, format!("0\n1\nt 0 {high_watermark}\n").as_bytes()).unwrap();
+        for (base, batches) in [(8, 2), (12, last_batches)] {
+            disk.open(&segment(base), OpenMode::Write).unwrap().truncate(batches * BATCH_BYTES).unwrap();
+        }
+        let (_dir, log) = open_log(&disk);
+        assert_eq!((log.log_end_offset(), log.loss().is_some()), (end, end == 10));
+        assert_eq!(unreadable(&log, &good), Vec::from_iter(10..end.min(12)));
+    }
+}
+
+#[test]
+fn a_missing_start_is_no_jump_if_the_log_start_offset_is_lost_too() {
+    const START: i64 = 5 << 30 | 8;
+    let disk = SimDisk::new(1);
+    let (dir, log) = open_log(&disk);
+    log.truncate_fully_and_start_at(START).unwrap();
+    for offset in [START, START + 1] {
+        log.seal_at(offset, 0).unwrap();
+        let options = AppendOptions { leader_epoch: 0, origin: Origin::Client, now_ms: 0 };
+        log.append(vec![batch(0, b"ab")], options).unwrap();
+    }
+    dir.close_clean(1, 0).unwrap();
+    let disk = disk.restart();
+    disk.remove_file(&segment(START)).unwrap();
+    // A log that is younger than a checkpoint has saved no epochs.
+    for file in ["log-start-offset-checkpoint", "t-0/leader-epoch-checkpoint"] {
+        disk.remove_file(&Path::new(DIR).join(file)).unwrap();
+    }
+    let (_dir, log) = open_log(&disk);
+    assert!(log.damaged_offsets().iter().any(|hole| hole.contains(&START)), "{:?}", log.damaged_offsets());
+}
+
+#[test]
+fn a_copy_from_before_a_compaction_keeps_its_aborted_transactions() {
+    let disk = SimDisk::new(1);
+    let (dir, log) = open_log(&disk);
+    let mut config = LogConfig { delete_retention_ms: 1, min_cleanable_dirty_ratio: 0.0, ..LogConfig::default() };
+    config.cleanup_policy.compact = true;
+    log.reconfigure(config);
+    let append = |options: BatchOptions| {
+        let mut data = BatchBuilder::new(options);
+        data.push(NewRecord { key: Some(b"k"), value: Some(b"ab"), ..NewRecord::default() }).unwrap();
+        let options = AppendOptions { leader_epoch: 0, origin: Origin::Client, now_ms: 0 };
+        log.append(vec![data.build_batch().unwrap()], options).unwrap();
+    };
+    let producer = BatchOptions { producer_id: 7, producer_epoch: 0, base_sequence: 0, ..Default::default() };
+    append(BatchOptions { transactional: true, ..producer });
+    let abort = EndTxnMarker { committed: false, coordinator_epoch: 0 }.to_batch(7, 0, 0).unwrap();
+    log.append(vec![abort], AppendOptions { leader_epoch: 0, origin: Origin::Coordinator, now_ms: 0 }).unwrap();
+    append(BatchOptions { base_sequence: 1, ..producer });
+    log.seal_at(3, 0).unwrap();
+    dir.checkpoint(0).unwrap();
+    let copy = disk.inspect(&segment(0)).unwrap();
+    for now_ms in [1_000, 2_000, 3_000] {
+        append(BatchOptions::default());
+        let high_watermark = log.log_end_offset();
+        log.seal_at(high_watermark, now_ms).unwrap();
+        dir.checkpoint(now_ms).unwrap();
+        let throttle = &mut |_| true;
+        log.compact(CompactOptions { now_ms, high_watermark, map_bytes: 1 << 20, seed: 1, throttle }).unwrap();
+    }
+    let aborted = || wait(log.aborted_transactions(0, 1)).map(|found| found.len());
+    assert_eq!(aborted().unwrap(), 0);
+    disk.overwrite(&segment(0), &copy).unwrap();
+    assert!(!matches!(aborted(), Ok(0)));
 }
 
 #[test]
