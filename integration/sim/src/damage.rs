@@ -259,12 +259,8 @@ fn has_moved_within_gap(disk: &SimDisk, path: &Path, before: &Bytes, after: &[u8
     let segment_start = path.file_name().and_then(|name| base_offset(name.to_str()?)).unwrap_or(0);
     let start = before[..index].last().map_or(segment_start, BatchHeader::next_offset);
     let moved = &after[index];
-    let end = match before.get(index + 1) {
-        Some(next) => Some(next.base_offset),
-        // A segment must not end early, but its last batch can move up into a jump.
-        None if moved.base_offset > before[index].base_offset => next_segment_start(disk, path, segment_start),
-        None => None,
-    };
+    let next = before.get(index + 1).map(|next| next.base_offset);
+    let end = next.or_else(|| next_segment_start(disk, path, segment_start));
     let fits = moved.base_offset >= start && end.is_some_and(|end| moved.last_offset() < end);
     fits && moved.crc == before[index].crc && moved.record_count > 0 && !moved.is_control()
 }
