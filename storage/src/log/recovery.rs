@@ -6,7 +6,6 @@
 //! - Corruption before the recovery point is bit rot. It is left in place for a repair, and the data after it is
 //!   kept. If the recovery point is unknown, all corruption is treated this way. So is corruption that ends below the
 //!   saved high watermark of a synced log, because those batches were complete.
-//! - Without a recovery point, a gap above the saved high watermark ends the log if no batch follows it.
 //! - Unreadable data is left in place too, unless it ends the segment past the recovery point. A replicated log is then
 //!   truncated, and any other fails to open.
 //!
@@ -314,17 +313,6 @@ impl Loader<'_> {
         self.has_batch_after(file, base_offset, 0, base_offset)
     }
 
-    /// Returns whether the batches from `end` up to the segment at `base_offset` may never have reached the disk,
-    /// although no recovery point can show that. As a hole, they would wait for a copy that no replica has.
-    fn may_be_torn(&self, inventory: &Inventory, end: i64, base_offset: i64, hints: &OpenHints) -> bool {
-        let is_unknown = !self.options.clean && self.options.recovery_point.is_none();
-        let is_empty = |(base, _): (&i64, _)| matches!(self.has_batches(inventory, *base), Ok(false));
-        is_unknown
-            && hints.high_watermark.is_some_and(|committed| committed <= end)
-            && inventory.anchors.lacks_batches(end, base_offset)
-            && inventory.segments.range(base_offset..).all(is_empty)
-    }
-
     /// Removes the files of a segment. If it may have batches, records the loss and sets them aside.
     fn drop_segment(
         &self,
@@ -448,13 +436,8 @@ pub(super) fn recover(
     let to_scan: Vec<(i64, u64)> = inventory.segments.range(scan_from..).map(|(base, len)| (*base, *len)).collect();
     let mut last = None::<Scanned>;
     for (index, (base, len)) in to_scan.iter().enumerate() {
-        let is_torn = last.as_ref().is_some_and(|previous| loader.may_be_torn(inventory, previous.end, *base, hints));
-        if is_torn {
-            loader.note_loss(&mut parts.loss, Loss::default())?;
-        }
         if let Some(previous) = &last
-            && (is_torn
-                || previous.outcome.truncated
+            && (previous.outcome.truncated
                 || !(*base <= loader.synced_end(hints) || follows(loader, inventory, *base, previous.end)?))
         {
             for (base, _) in to_scan[index..].iter().rev() {

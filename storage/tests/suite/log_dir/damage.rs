@@ -240,22 +240,20 @@ fn a_corrupt_batch_is_known_by_the_crc_in_its_header() {
     assert_eq!([epoch_of(6, 6), epoch_of(7, 6), epoch_of(6, 7), epoch_of(7, 7)], [Some(2), None, None, None]);
 }
 
+/// The saved high watermark lags, so another replica may have the records as committed ones.
 #[test]
-fn without_recovery_points_only_an_uncommitted_gap_before_no_batch_ends_the_log() {
-    for (high_watermark, last_batches, end) in [(10, 0, 10), (11, 0, 12), (10, 4, END)] {
-        let (disk, good) = written();
-        for file in [".kafka_cleanshutdown", "recovery-point-offset-checkpoint"] {
-            disk.remove_file(&Path::new(DIR).join(file)).unwrap();
-        }
-        let path = Path::new(DIR).join("replication-offset-checkpoint");
-        goatq_storage::io::replace_file(&disk, &path, format!("0\n1\nt 0 {high_watermark}\n").as_bytes()).unwrap();
-        for (base, batches) in [(8, 2), (12, last_batches)] {
-            disk.open(&segment(base), OpenMode::Write).unwrap().truncate(batches * BATCH_BYTES).unwrap();
-        }
-        let (_dir, log) = open_log(&disk);
-        assert_eq!((log.log_end_offset(), log.loss().is_some()), (end, end == 10));
-        assert_eq!(unreadable(&log, &good), Vec::from_iter(10..end.min(12)));
+fn without_recovery_points_a_gap_above_the_high_watermark_stays_a_hole() {
+    let (disk, good) = written();
+    for file in [".kafka_cleanshutdown", "recovery-point-offset-checkpoint"] {
+        disk.remove_file(&Path::new(DIR).join(file)).unwrap();
     }
+    let path = Path::new(DIR).join("replication-offset-checkpoint");
+    goatq_storage::io::replace_file(&disk, &path, b"0\n1\nt 0 10\n").unwrap();
+    for (base, batches) in [(8, 2), (12, 0)] {
+        disk.open(&segment(base), OpenMode::Write).unwrap().truncate(batches * BATCH_BYTES).unwrap();
+    }
+    let (_dir, log) = open_log(&disk);
+    assert_eq!((log.log_end_offset(), unreadable(&log, &good)), (12, vec![10, 11]));
 }
 
 #[test]
