@@ -1,8 +1,7 @@
 //! Finds a good copy of a record, on another replica or in the object store.
 //!
 //! Any replica may supply a batch that the local log recognizes by its offset, and its leader epoch or CRC. Other batches
-//! must be committed on a replica that has followed every unclean election. A replica therefore never adopts records of
-//! another history.
+//! must be committed, and come from the ISR or ELR. A replica therefore never adopts records of another history.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,6 +10,7 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use goatq_controller::image::PartitionImage;
+use goatq_partition::replication::log_end::is_eligible;
 use goatq_partition::{Partition, verified_batches};
 use goatq_protocol::record::Batch;
 use goatq_protocol::wire::Records;
@@ -131,8 +131,8 @@ impl<'a> Sources<'a> {
             return Err(format!("offset {offset} is in the object store, but not yet in this node's metadata"));
         }
         // A replica cannot join the ISR while the leader's damage keeps it from fetching.
-        let is_current = is_in_sync || response.last_epoch >= self.assigned.unclean_epoch;
-        let batches = self.accepted(offset, response.batches, if is_current { response.high_watermark } else { 0 })?;
+        let committed = if is_eligible(&self.assigned, peer) { response.high_watermark } else { 0 };
+        let batches = self.accepted(offset, response.batches, committed)?;
         if batches.is_empty() {
             return Ok(Found::Missing { until: response.missing_until });
         }
