@@ -102,6 +102,13 @@ impl Batches {
         runs.flat_map(|run| self.chunks_of(run)).collect()
     }
 
+    /// Returns the first half of the batches, if there are several.
+    pub(super) fn first_half(&self) -> Option<Self> {
+        let spans: Vec<BatchSpan> = self.spans().collect();
+        let half = &spans[..spans.len() / 2];
+        half.last().map(|last| Self::new(self.chunks_of(half), last.last + 1))
+    }
+
     /// Returns the bytes of one or more consecutive batches.
     fn chunks_of(&self, run: &[BatchSpan]) -> Vec<Bytes> {
         let len = run.iter().map(|span| span.len).sum();

@@ -151,7 +151,7 @@ impl LogSlice {
     /// Completes the read without blocking, and verifies the CRC of every batch that comes from disk.
     #[doc(hidden)]
     pub async fn batches(self) -> Result<Batches, ViewError> {
-        let batches = match self.content {
+        let mut batches = match self.content {
             Content::Memory { batches, .. } => batches,
             Content::Disk(pending) => self.origin.confirm(Box::pin(pending.load()).await)?,
         };
@@ -159,8 +159,16 @@ impl LogSlice {
         if !self.origin.wants_aborted || !batches.spans().any(|span| span.is_transactional) {
             return Ok(batches);
         }
-        let aborted = self.origin.aborted_below(batches.next_offset).await?;
-        Ok(Batches { aborted, ..batches })
+        loop {
+            match self.origin.aborted_below(batches.next_offset).await {
+                Ok(aborted) => return Ok(Batches { aborted, ..batches }),
+                // A transaction may end in a hole. The reader still gets the batches before that transaction.
+                Err(error @ ViewError::Failed(ReadError::Corrupt { .. })) => {
+                    batches = batches.first_half().ok_or(error)?;
+                }
+                Err(error) => return Err(error),
+            }
+        }
     }
 
     /// Runs [`Self::batches`] on a thread that may block.

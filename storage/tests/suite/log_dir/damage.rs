@@ -365,9 +365,8 @@ fn a_folder_that_is_deleted_under_an_open_log_is_filled_again() {
     assert!(unreadable(&log, &good).is_empty() && log.log_end_offset() == END);
 }
 
-/// Writes one producer's data batches (`d`), commit markers (`c`) and abort markers (`a`). Skips the second of them, and
-/// returns whether a commit or an abort marker takes its place.
-fn marker_after_skip(script: &str) -> Option<bool> {
+/// Writes one producer's data batches (`d`), commit markers (`c`) and abort markers (`a`).
+fn with_transactions(script: &str) -> (SimDisk, Arc<LogDir>, Arc<Log>) {
     let disk = SimDisk::new(1);
     let (dir, log) = open_log(&disk);
     for (offset, kind) in (0..).zip(script.chars()) {
@@ -380,6 +379,33 @@ fn marker_after_skip(script: &str) -> Option<bool> {
         log.append(vec![batch], AppendOptions { leader_epoch: 0, origin: Origin::Replication, now_ms: 0 }).unwrap();
     }
     dir.checkpoint(0).unwrap();
+    (disk, dir, log)
+}
+
+#[test]
+fn a_reader_gets_the_transactions_before_one_that_ends_in_a_hole() {
+    let (disk, dir, log) = with_transactions("dadcdcdc");
+    log.seal_at(8, 0).unwrap();
+    let marker: usize = read(&log, 0).unwrap()[..5].iter().map(Batch::size).sum();
+    dir.close_clean(1, 0).unwrap();
+    let disk = disk.restart();
+    disk.flip_bit(&segment(0), marker as u64 + 65, 0).unwrap();
+    let (_dir, log) = open_log(&disk);
+    let mut next = 0;
+    let mut aborted = Vec::new();
+    loop {
+        let mut slice = log.read(next, 1 << 20, 8, true).unwrap();
+        slice.include_aborted();
+        let Ok(batches) = slice.batches_now() else { break };
+        aborted.extend(batches.aborted().iter().map(|txn| txn.first_offset));
+        next = batches.next_offset();
+    }
+    assert_eq!((next, aborted), (4, vec![0]));
+}
+
+/// Skips the second batch of a script, and returns whether a commit or an abort marker takes its place.
+fn marker_after_skip(script: &str) -> Option<bool> {
+    let (disk, _dir, log) = with_transactions(script);
     disk.flip_bit(&segment(0), BATCH_BYTES + 65, 0).unwrap();
     log.suspect(0);
     log.inspect(0).unwrap();
