@@ -101,7 +101,7 @@ impl Reconciler {
         }
         self.rename_vanished(images.after, |name| copies.contains_key(name));
         for dir in dirs {
-            dir.retain_vanished(|topic, partition| self.assignment(images.after, topic, partition).is_some());
+            dir.retain_vanished(|topic, partition| self.may_have_lost(images, topic, partition));
         }
         self.suspect_unlisted(images.after, |name| copies.contains_key(name));
         for (name, mut copies) in copies {
@@ -131,6 +131,15 @@ impl Reconciler {
                 tracing::error!(dir = %dir.path().display(), %error, "failed to resume moves between log directories");
             }
         }
+    }
+
+    /// Returns whether the checkpoints of a missing log may describe the replica that has its name now. The earlier image
+    /// may be outdated, so a replica that could lead keeps them even if its topic has another id.
+    fn may_have_lost(&self, images: Transition<'_>, topic: &str, partition: i32) -> bool {
+        let Some(assigned) = self.assignment(images.after, topic, partition) else { return false };
+        let id_in = |image: &MetadataImage| image.topics.any_by_name(topic).map(|topic| topic.id);
+        let could_lead = is_eligible(assigned, self.node_id) || assigned.isr.is_empty();
+        could_lead || id_in(images.before).is_none_or(|id| Some(id) == id_in(images.after))
     }
 
     /// Applies rule 5 where the checkpoints cannot tell which logs a directory had. They may be lost. Or a log has moved

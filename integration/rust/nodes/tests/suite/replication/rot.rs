@@ -310,3 +310,22 @@ fn a_replica_that_is_not_eligible_supplies_no_batch_of_another_epoch() {
     })
     .unwrap();
 }
+
+#[test]
+fn a_missing_folder_is_no_loss_of_a_topic_that_was_created_again() {
+    let mut cluster = Cluster::start_with(3, &[]).unwrap();
+    let create = format!("topic create {TOPIC} -p 1 -r 3");
+    goatq(&cluster.nodes[0], "cluster wait --brokers 3");
+    goatq(&cluster.nodes[0], &create);
+    goatq(&cluster.nodes[0], &format!("topic produce {TOPIC} --value a"));
+    stop(cluster.node(VICTIM));
+    let data = cluster.node(VICTIM).data();
+    let checkpoint = std::fs::read_to_string(data.join("recovery-point-offset-checkpoint")).unwrap();
+    assert!(checkpoint.contains(&format!("{TOPIC} 0 1")), "{checkpoint}");
+    std::fs::remove_dir_all(data.join(format!("{TOPIC}-0"))).unwrap();
+    goatq(&cluster.nodes[0], &format!("topic delete {TOPIC} --yes"));
+    goatq(&cluster.nodes[0], &create);
+    cluster.node(VICTIM).restart().unwrap();
+    await_isr_of_first(&cluster.nodes[0], &[1, 2, 3]);
+    assert_eq!(metric(cluster.node(VICTIM), "goatq_replication_short_logs_total"), 0);
+}
