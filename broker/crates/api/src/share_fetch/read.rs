@@ -141,7 +141,9 @@ impl Reader<'_> {
             let is_full = candidates.iter().any(Candidate::is_full);
             if bytes >= self.params.min_bytes.max(1) || is_full || is_last || !found.is_empty() {
                 found.extend(self.acquire(candidates, memory).await);
-                if !found.is_empty() || (is_last && !memory.is_lacking()) {
+                // A partition that always fails must not keep the others from waiting for memory.
+                let has_records = found.iter().any(|result| result.outcome.is_ok());
+                if has_records || ((is_last || !found.is_empty()) && !memory.is_lacking()) {
                     return found;
                 }
                 if bytes > 0 && !memory.is_lacking() {
@@ -154,7 +156,7 @@ impl Reader<'_> {
             }
             if memory.is_lacking() {
                 if self.cx.node.fetch.stopping.run_until_cancelled(memory.wait(deadline)).await != Some(true) {
-                    return Vec::new();
+                    return found;
                 }
                 continue;
             }
