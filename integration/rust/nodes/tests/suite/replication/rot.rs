@@ -126,7 +126,9 @@ fn corrupt_segments_are_repaired_from_replicas() {
 /// and fetches the records again.
 #[test]
 fn truncated_replica_logs_the_loss_and_catches_up() {
-    let mut cluster = cluster(&["log.roll.ms=300", "min.insync.replicas=2"]);
+    // Corruption below a saved high watermark would stay for a repair.
+    let rare_checkpoints = "replica.high.watermark.checkpoint.interval.ms=3600000";
+    let mut cluster = cluster(&["log.roll.ms=300", "min.insync.replicas=2", rare_checkpoints]);
     let (writer, data) = write_segments(&mut cluster, 4, 0);
     cluster.node(VICTIM).kill().unwrap();
     // The first segments predate the journal, so journal replay will not restore them.
