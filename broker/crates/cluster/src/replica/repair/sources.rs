@@ -1,7 +1,7 @@
 //! Finds a good copy of a record, on another replica or in the object store.
 //!
 //! Any replica may supply a batch that the local log recognizes by its offset, and its leader epoch or CRC. Other batches
-//! must be committed, and come from the ISR or ELR. A replica therefore never adopts records of another history.
+//! must be committed, and come from the ISR. A replica therefore never adopts records of another history.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,7 +10,6 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use goatq_controller::image::PartitionImage;
-use goatq_partition::replication::log_end::is_eligible;
 use goatq_partition::{Partition, verified_batches};
 use goatq_protocol::record::Batch;
 use goatq_protocol::wire::Records;
@@ -130,9 +129,8 @@ impl<'a> Sources<'a> {
         if response.is_uploaded && offset >= self.remote_end {
             return Err(format!("offset {offset} is in the object store, but not yet in this node's metadata"));
         }
-        // A replica cannot join the ISR while the leader's damage keeps it from fetching.
-        let committed = if is_eligible(&self.assigned, peer) { response.high_watermark } else { 0 };
-        let batches = self.accepted(offset, response.batches, committed)?;
+        // Any other replica may have another history, even a member of the ELR if its disk was just restored.
+        let batches = self.accepted(offset, response.batches, if is_in_sync { response.high_watermark } else { 0 })?;
         if batches.is_empty() {
             return Ok(Found::Missing { until: response.missing_until });
         }

@@ -27,7 +27,6 @@ use crate::replication::support::{
 const VICTIM: i32 = 2;
 /// Position of a batch's length field, which counts the bytes after it.
 const LENGTH_AT: u64 = 8;
-const CRC_AT: u64 = 17;
 /// A Fetch version that uses topic names.
 const FETCH_VERSION: i16 = 12;
 /// A segment size that keeps the middle clear of the last 16 KiB. The broker reads those to verify the indexes on first
@@ -229,9 +228,9 @@ fn a_batch_that_has_moved_onto_the_one_before_it_is_repaired() {
 
 /// Stops both replicas of four batches. Gives the leader's last three a later epoch, and flips a byte of the second of
 /// those. The follower cannot join the ISR before the leader has taken its copy.
-fn damage_later_epoch(min_isr: usize, byte: u64, stop_follower: impl Fn(&mut Node)) -> Cluster {
+fn damage_later_epoch(byte: u64, stop_follower: impl Fn(&mut Node)) -> Cluster {
     const EPOCH_AT: u64 = 12;
-    let mut cluster = Cluster::start_with(3, &[&format!("min.insync.replicas={min_isr}")]).unwrap();
+    let mut cluster = Cluster::start_with(3, &["min.insync.replicas=2"]).unwrap();
     goatq(&cluster.nodes[2], "cluster wait --brokers 3");
     goatq(&cluster.nodes[2], &format!("topic create {TOPIC} -p 1 -r 2"));
     goatq(&cluster.nodes[2], &format!("cluster move {TOPIC}:0 --to 1,2"));
@@ -264,11 +263,6 @@ fn damage_later_epoch(min_isr: usize, byte: u64, stop_follower: impl Fn(&mut Nod
     cluster
 }
 
-fn assert_follower_rejoins(cluster: &Cluster) {
-    await_isr_of_first(&cluster.nodes[2], &[1, 2]);
-    assert_eq!(goatq(&cluster.nodes[2], &format!("topic consume {TOPIC} -e")), "a\nb\nc\nd\n");
-}
-
 fn await_isr_of_first(node: &Node, expected: &[i32]) {
     wait_until("the ISR has changed", || {
         let (_, output) = crate::mirror::goatq(node, &format!("topic describe {TOPIC} --json"));
@@ -285,25 +279,23 @@ fn await_isr_of_first(node: &Node, expected: &[i32]) {
 #[test]
 fn a_corrupt_batch_is_repaired_from_a_duplicate_of_an_earlier_epoch() {
     const RECORDS_AT: u64 = 65;
-    assert_follower_rejoins(&damage_later_epoch(2, RECORDS_AT, |follower| {
+    let cluster = damage_later_epoch(RECORDS_AT, |follower| {
         follower.kill().unwrap();
         std::fs::remove_file(follower.data().join("replication-offset-checkpoint")).unwrap();
-    }));
+    });
+    await_isr_of_first(&cluster.nodes[2], &[1, 2]);
+    assert_eq!(goatq(&cluster.nodes[2], &format!("topic consume {TOPIC} -e")), "a\nb\nc\nd\n");
 }
 
 fn stop(node: &mut Node) {
     assert!(node.terminate().unwrap().success());
 }
 
+/// The follower is in the ELR, but its disk may be a copy from before the histories forked.
 #[test]
-fn a_member_of_the_elr_supplies_a_committed_batch() {
-    assert_follower_rejoins(&damage_later_epoch(2, CRC_AT, stop));
-}
-
-/// The leader may have lost its end and reused the offsets, without an unclean election.
-#[test]
-fn a_replica_that_is_not_eligible_supplies_no_batch_of_another_epoch() {
-    let cluster = damage_later_epoch(1, CRC_AT, stop);
+fn a_replica_outside_the_isr_supplies_no_other_batch_of_another_epoch() {
+    const CRC_AT: u64 = 17;
+    let cluster = damage_later_epoch(CRC_AT, stop);
     let refusal = "its copy of offset 2 is not yet known to be committed";
     wait_until("the leader refuses the copy", || {
         let (_, report) = crate::mirror::goatq(&cluster.nodes[2], "cluster doctor");
