@@ -152,10 +152,20 @@ impl<'a> Sources<'a> {
         let committed = if is_current { committed_at_source.min(self.partition.high_watermark()) } else { 0 };
         let belongs = |batch: &Batch| batch.header().base_offset < committed || log.recognizes(batch.header());
         let mut batches = verified_batches(Records::from_iter([batches])).map_err(|error| error.to_string())?;
-        // A producer may have sent the corrupt batch to two leaders.
-        for batch in batches.iter_mut().filter(|batch| !belongs(batch)) {
-            let Some(epoch) = log.epoch_of_corrupt(batch.header()) else { break };
-            batch.assign(batch.header().base_offset, epoch).map_err(|error| error.to_string())?;
+        for batch in &mut batches {
+            let header = *batch.header();
+            let local_epoch = if !belongs(batch) {
+                // A producer may have sent the corrupt batch to two leaders.
+                log.epoch_of_corrupt(&header)
+            } else if header.partition_leader_epoch < 0 {
+                // No leader has such an epoch, so the copy would need a repair too.
+                log.epoch_at(header.base_offset)
+            } else {
+                None
+            };
+            if let Some(epoch) = local_epoch {
+                batch.assign(header.base_offset, epoch).map_err(|error| error.to_string())?;
+            }
         }
         if batches.first().is_some_and(|first| !belongs(first)) {
             return Err(format!("its copy of offset {offset} is not yet known to be committed"));

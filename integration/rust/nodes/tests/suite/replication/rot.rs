@@ -27,6 +27,8 @@ use crate::replication::support::{
 const VICTIM: i32 = 2;
 /// Position of a batch's length field, which counts the bytes after it.
 const LENGTH_AT: u64 = 8;
+const EPOCH_AT: u64 = 12;
+const RECORDS_AT: u64 = 65;
 /// A Fetch version that uses topic names.
 const FETCH_VERSION: i16 = 12;
 /// A segment size that keeps the middle clear of the last 16 KiB. The broker reads those to verify the indexes on first
@@ -226,10 +228,8 @@ fn a_batch_that_has_moved_onto_the_one_before_it_is_repaired() {
     assert_moved_batch_is_repaired(&["a", "b", "b c", "d", "e"], &[0, 2, 4, 5], 4, 3);
 }
 
-/// Stops both replicas of four batches. Gives the leader's last three a later epoch, and flips a byte of the second of
-/// those. The follower cannot join the ISR before the leader has taken its copy.
-fn damage_later_epoch(byte: u64, stop_follower: impl Fn(&mut Node)) -> Cluster {
-    const EPOCH_AT: u64 = 12;
+/// Starts a cluster in which brokers 1 and 2 have committed four batches.
+fn two_replicas() -> Cluster {
     let mut cluster = Cluster::start_with(3, &["min.insync.replicas=2"]).unwrap();
     goatq(&cluster.nodes[2], "cluster wait --brokers 3");
     goatq(&cluster.nodes[2], &format!("topic create {TOPIC} -p 1 -r 2"));
@@ -237,12 +237,19 @@ fn damage_later_epoch(byte: u64, stop_follower: impl Fn(&mut Node)) -> Cluster {
     for value in ["a", "b", "c", "d"] {
         goatq(&cluster.nodes[2], &format!("topic produce {TOPIC} --value {value}"));
     }
-    let folder = cluster.node(1).data().join(format!("{TOPIC}-0"));
     wait_until("the follower has saved its high watermark", || {
         let saved = std::fs::read_to_string(cluster.node(2).data().join("replication-offset-checkpoint"))?;
         Ok(saved.contains(&format!("{TOPIC} 0 4")).then_some(()))
     })
     .unwrap();
+    cluster
+}
+
+/// Stops both replicas of four batches. Gives the leader's last three a later epoch, and flips a byte of the second of
+/// those. The follower cannot join the ISR before the leader has taken its copy.
+fn damage_later_epoch(byte: u64, stop_follower: impl Fn(&mut Node)) -> Cluster {
+    let mut cluster = two_replicas();
+    let folder = cluster.node(1).data().join(format!("{TOPIC}-0"));
     stop_follower(cluster.node(2));
     await_isr_of_first(&cluster.nodes[2], &[1]);
     assert!(cluster.node(1).terminate().unwrap().success());
@@ -278,7 +285,6 @@ fn await_isr_of_first(node: &Node, expected: &[i32]) {
 /// A producer has sent the batches to both leaders. The follower does not know that any is committed.
 #[test]
 fn a_corrupt_batch_is_repaired_from_a_duplicate_of_an_earlier_epoch() {
-    const RECORDS_AT: u64 = 65;
     let cluster = damage_later_epoch(RECORDS_AT, |follower| {
         follower.kill().unwrap();
         std::fs::remove_file(follower.data().join("replication-offset-checkpoint")).unwrap();
@@ -322,4 +328,25 @@ fn a_missing_folder_is_no_loss_of_a_topic_that_was_created_again() {
     cluster.node(VICTIM).restart().unwrap();
     await_isr_of_first(&cluster.nodes[0], &[1, 2, 3]);
     assert_eq!(metric(cluster.node(VICTIM), "goatq_replication_short_logs_total"), 0);
+}
+
+#[test]
+fn a_repair_corrects_the_negative_epoch_of_its_source() {
+    let mut cluster = two_replicas();
+    let [damaged, source] = [1, 2].map(|id| cluster.node(id).data().join(format!("{TOPIC}-0")));
+    let segment = |folder: &Path| folder.join("00000000000000000000.log");
+    let write = |folder: &Path, position, bytes: &[u8]| {
+        OpenOptions::new().write(true).open(segment(folder)).unwrap().write_all_at(bytes, position).unwrap();
+    };
+    // The source stops last, and so stays in the ISR. Without its epoch file, it cannot notice its own corruption.
+    stop(cluster.node(1));
+    stop(cluster.node(2));
+    let original = std::fs::read(segment(&damaged)).unwrap();
+    write(&damaged, RECORDS_AT, &[!original[RECORDS_AT as usize]]);
+    write(&source, EPOCH_AT, &[0x80]);
+    std::fs::remove_file(source.join("leader-epoch-checkpoint")).unwrap();
+    cluster.node(2).restart().unwrap();
+    cluster.node(1).restart().unwrap();
+    wait_until("the segment is as it was", || Ok((std::fs::read(segment(&damaged))? == original).then_some(())))
+        .unwrap();
 }
