@@ -21,6 +21,7 @@ use crate::connect::ClientArgs;
 use crate::exit;
 use crate::progress::{POLL_INTERVAL, Progress, poll};
 use crate::table::{count, list, size};
+use goatq_admin::configs::value_of;
 use goatq_admin::doctor::Severity;
 use goatq_admin::doctor::integrity::{self, inclusive};
 use goatq_admin::scrub::Statuses;
@@ -95,8 +96,22 @@ impl Verify {
         }
         let names = self.topics.iter().map(|name| name.as_str().into()).collect();
         let request = ScrubRequest { topics: names, ..ScrubRequest::new(Operation::Verify) };
-        report(&self.args, &verify(admin, &Vec::from_iter(brokers), request).await?, &topics)
+        let statuses = verify(admin, &Vec::from_iter(brokers), request).await?;
+        let mut notes = integrity::notes(&statuses, &topics);
+        notes.extend(tiered_note(admin, &topics).await);
+        report(&self.args, &statuses, &notes)
     }
+}
+
+/// Counts the tiered topics, as far as the user may describe their configs.
+async fn tiered_note(admin: &Admin, topics: &[Topic]) -> Option<String> {
+    let mut tiered = admin.all_topic_configs().await.ok()?;
+    tiered.retain(|(name, configs)| {
+        configs.as_ref().is_ok_and(|configs| value_of(configs, "remote.storage.enable") == Some(true))
+            && topics.iter().any(|topic| topic.name == *name)
+    });
+    let tiered = tiered.len();
+    (tiered > 0).then(|| format!("Tiered topics, whose objects in the store were not read: {tiered}."))
 }
 
 impl PickReplica {
@@ -109,7 +124,8 @@ impl PickReplica {
         let picked = verify(admin, &replicas, ScrubRequest { source: *broker, ..request.clone() }).await?;
         args.note(format!("Made {}.", count(total(runs(&picked)).repaired, "repair")));
         // The source may have compared itself before the others had its copy.
-        report(args, &verify(admin, &replicas, request).await?, &[])
+        let statuses = verify(admin, &replicas, request).await?;
+        report(args, &statuses, &integrity::notes(&statuses, &[]))
     }
 }
 
@@ -163,9 +179,8 @@ async fn verify(admin: &Admin, brokers: &[i32], mut request: ScrubRequest) -> an
     permitted(brokers.iter().copied().zip(results).collect())
 }
 
-fn report(args: &ClientArgs, statuses: &Statuses, topics: &[Topic]) -> anyhow::Result<ExitCode> {
+fn report(args: &ClientArgs, statuses: &Statuses, notes: &[String]) -> anyhow::Result<ExitCode> {
     let findings = integrity::findings(statuses);
-    let notes = integrity::notes(statuses, topics);
     let RunProgress { checked_replicas, checked_bytes, repaired, .. } = total(runs(statuses));
     let (status, verdict, code) = match findings.first().map(|worst| worst.severity) {
         None => ("intact", "Everything is intact.", ExitCode::SUCCESS),
@@ -188,7 +203,7 @@ fn report(args: &ClientArgs, statuses: &Statuses, topics: &[Topic]) -> anyhow::R
     });
     args.print(&result, || {
         let read = format!("Read {} in {}", size(checked_bytes), count(checked_replicas, "replica"));
-        format!("{}{read} and repaired {}. {verdict}", format_findings(&findings, &notes), count(repaired, "segment"))
+        format!("{}{read} and repaired {}. {verdict}", format_findings(&findings, notes), count(repaired, "segment"))
     })?;
     Ok(code)
 }

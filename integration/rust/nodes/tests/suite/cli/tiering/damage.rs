@@ -40,6 +40,7 @@ fn damage_is_repaired_from_the_local_log_or_else_reported() {
     flip_first_batch(&segments[5]);
     cli.shows("cluster doctor", "found missing or corrupt objects: t-0 at offset 10 to 11");
     assert_eq!(metric(&node, "goatq_remote_damaged_objects"), 1);
+    cli.shows("cluster verify t", "Tiered topics, whose objects in the store were not read: 1.");
     flip_first_batch(&segments[5]);
     wait_for(0, || metric(&node, "goatq_remote_damaged_objects"));
 
