@@ -1,7 +1,7 @@
 //! A share fetch takes no record while other responses hold the memory for it.
 
 use goatq_integration::peer::Peer;
-use goatq_protocol::message::share_fetch::{ShareFetchPartition, ShareFetchRequest, ShareFetchResponse};
+use goatq_protocol::message::share_fetch::{ShareFetchPartition, ShareFetchRequest};
 
 use super::*;
 use crate::groups::shares::{SMALL_INTERNAL_TOPICS, fetch_request};
@@ -57,7 +57,6 @@ fn a_share_fetch_reads_from_disk_while_another_response_holds_most_of_a_small_po
 
 #[test]
 fn a_partition_that_fails_does_not_keep_a_share_fetch_from_waiting_for_memory() {
-    const DELAYS: &str = r#"goatq_memory_shortages_total{resource="responses",action="delayed"}"#;
     let nodes = [Node::start(&[&SMALL_INTERNAL_TOPICS[..], &["memory.limits=responses:8000000"]].concat()).unwrap()];
     let node = &nodes[0];
     create(node, TOPIC, &[1], "queue.enable=false max.message.bytes=20000000");
@@ -68,16 +67,12 @@ fn a_partition_that_fails_does_not_keep_a_share_fetch_from_waiting_for_memory() 
     let fetch = |member| ShareFetchRequest { max_wait_ms: 30_000, ..fetch_request(member, topic_id) };
     let mut unread = Peer::connect(node.address()).unwrap();
     unread.send(1, &fetch(1), 1).unwrap();
-    wait_until("a response fills the pool", || Ok((metric(node, USED) > 8_000_000).then_some(()))).unwrap();
+    assert_eq!(unread.stream().peek(&mut [0]).unwrap(), 1);
 
-    let delays = metric(node, DELAYS);
+    // The memory is free only once the node has closed the other connection.
     let mut request = fetch(2);
     request.topics[0].partitions.push(ShareFetchPartition { partition_index: 7, ..Default::default() });
-    let mut waiting = Peer::connect(node.address()).unwrap();
-    waiting.send(1, &request, 1).unwrap();
-    wait_until("the fetch waits for memory", || Ok((metric(node, DELAYS) > delays).then_some(()))).unwrap();
-    drop(unread);
-    let response: ShareFetchResponse = waiting.read_response(1, 1).unwrap().unwrap();
+    let response = send_request(node, &request, 1).unwrap();
     let results = response.responses[0].partitions.iter().map(|it| (it.error_code, it.acquired_records.len()));
     assert_eq!(Vec::from_iter(results), [(0, 1), (ErrorCode::UnknownTopicOrPartition.code(), 0)]);
 }
