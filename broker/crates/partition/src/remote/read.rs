@@ -90,7 +90,8 @@ pub(super) struct Location {
     footer: Arc<SegmentReader>,
     blocks: Range<usize>,
     bytes: u64,
-    /// Position in the chunk of the offset's block.
+    /// The offset's block, and its position in the chunk.
+    block: usize,
     skip: usize,
     next_offset: i64,
 }
@@ -105,9 +106,12 @@ impl RemoteStore {
 impl Location {
     /// Returns the cached chunk that holds a block, or else a new one that starts with it.
     pub(super) fn of_block(store: &RemoteStore, segment: Uuid, footer: Arc<SegmentReader>, block: usize) -> Self {
+        let wanted = footer.span(block, (store.reader_share() / 2).min(MAX_CHUNK_BYTES));
+        Self::new(segment, footer, store.chunks.blocks_for(segment, wanted), block)
+    }
+
+    fn new(segment: Uuid, footer: Arc<SegmentReader>, blocks: Range<usize>, block: usize) -> Self {
         let all = footer.blocks();
-        let blocks =
-            store.chunks.blocks_for(segment, footer.span(block, (store.reader_share() / 2).min(MAX_CHUNK_BYTES)));
         let first = &all[blocks.start];
         let last = &all[blocks.end - 1];
         Self {
@@ -115,6 +119,7 @@ impl Location {
             bytes: last.position + u64::from(last.bytes) - first.position,
             skip: (all[block].position - first.position) as usize,
             next_offset: last.next_offset,
+            block,
             blocks,
             footer,
         }
@@ -135,12 +140,21 @@ impl Location {
         })
     }
 
-    async fn chunk(&self, store: &Arc<RemoteStore>) -> Result<Arc<Chunk>> {
-        store.chunks.get(self.id, self.bytes, || self.load(store)).await
+    /// Returns the chunk. If it is corrupt, the location shrinks to the offset's block, which may be intact.
+    async fn chunk(&mut self, store: &Arc<RemoteStore>) -> Result<Arc<Chunk>> {
+        loop {
+            match store.chunks.get(self.id, self.bytes, || self.load(store)).await {
+                Err(error @ ObjectError::Corrupt { .. }) if self.blocks.len() > 1 => {
+                    store.count_error(&error);
+                    *self = Self::new(self.id.0, self.footer.clone(), self.block..self.block + 1, self.block);
+                }
+                result => return result,
+            }
+        }
     }
 
     /// Returns the batches from the block to the end of the chunk, for a reader that will not return.
-    pub(super) async fn read_once(&self, store: &Arc<RemoteStore>) -> Result<Bytes> {
+    pub(super) async fn read_once(mut self, store: &Arc<RemoteStore>) -> Result<Bytes> {
         let chunk = self.chunk(store).await?;
         store.chunks.release(self.id);
         Ok(chunk.batches.slice(self.skip..))
@@ -164,7 +178,7 @@ impl RemoteLog {
     }
 
     async fn chunk_at(&self, offset: i64) -> Result<Option<(Arc<Chunk>, Location)>> {
-        let Some(location) = self.locate(offset).await? else { return Ok(None) };
+        let Some(mut location) = self.locate(offset).await? else { return Ok(None) };
         Ok(Some((location.chunk(&self.store).await?, location)))
     }
 

@@ -3,12 +3,14 @@
 use goatq_config::machine::Machine;
 use goatq_config::{LiveConfig, Settings};
 use goatq_controller::record::{RemoteEntry, RemoteLogRecord};
-use goatq_objects::{Bucket, Layout, SegmentState, SegmentWriter, StoreSettings};
+use goatq_objects::{Bucket, Layout, ObjectError, SegmentState, SegmentWriter, StoreSettings};
+use goatq_protocol::record::Limits;
 use goatq_runtime::threads::background::Background;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::*;
+use crate::fetch::planner::ReadRange;
 use crate::remote::{RemoteLog, RemoteStore};
 
 fn remote_log(end_offset: i64) -> RemoteLog {
@@ -60,9 +62,16 @@ async fn behind_the_store(folder: &Path) -> Fixture {
     uploader.sync();
     let producer_snapshot = uploader.partition.log().producer_snapshot_at(2).expect("readable").into();
 
+    let replica = fixture(Durability::Fsync);
+    replica.partition.set_remote(Some(upload(folder, records, 2, producer_snapshot).await));
+    follow(&replica, 3);
+    replica
+}
+
+async fn upload(folder: &Path, records: Bytes, end_offset: i64, producer_snapshot: Bytes) -> RemoteLog {
     let settings = StoreSettings::new(&folder.display().to_string(), []).expect("a directory");
     let bucket = Bucket::open(&settings).expect("a directory");
-    let segment = RemoteEntry { end_offset: 2, ..RemoteEntry::default() };
+    let segment = RemoteEntry { end_offset, max_timestamp: NOW + end_offset, ..RemoteEntry::default() };
     let mut writer = SegmentWriter::new(&bucket, remote_log_in(None, segment).key(&segment));
     writer.append(records).await.expect("written");
     let state = SegmentState { aborted: Vec::new(), producer_snapshot, leader_epochs: vec![(1, 0)] };
@@ -73,10 +82,7 @@ async fn behind_the_store(folder: &Path) -> Fixture {
         checksum: seal.checksum.cast_signed(),
         ..segment
     };
-    let replica = fixture(Durability::Fsync);
-    replica.partition.set_remote(Some(remote_log_in(Some(bucket), segment)));
-    follow(&replica, 3);
-    replica
+    remote_log_in(Some(bucket), segment)
 }
 
 async fn retry(step: impl Fn() -> bool) {
@@ -133,4 +139,33 @@ async fn a_replica_recovers_although_the_store_fails() {
     retry(|| replica.partition.append_restored(0, None, 1, Vec::new(), NOW).expect("restarted")).await;
     assert_eq!(replica.partition.log_end_offset(), 1);
     assert_eq!(replica.partition.remote().expect("tiered").store.errors.get(), 1);
+}
+
+#[tokio::test]
+async fn a_corrupt_remote_block_withholds_no_other_block() {
+    // Each batch fills a block, and one chunk has them all.
+    let value = vec![0; 300 << 10];
+    let batches = Vec::from_iter((0..5).map(|base_offset| {
+        let mut builder = BatchBuilder::new(BatchOptions { base_offset, ..BatchOptions::default() });
+        let record = NewRecord { timestamp: NOW + base_offset, value: Some(&value), ..NewRecord::default() };
+        builder.push(record).expect("fits");
+        builder.build().expect("valid")
+    }));
+    let folder = tempfile::tempdir().expect("a directory");
+    let remote = Arc::new(upload(folder.path(), batches.concat().into(), 5, Bytes::new()).await);
+    let path = folder.path().join(remote.key(&remote.manifest.entries[0]).to_string());
+    let mut object = std::fs::read(&path).expect("uploaded");
+    object[batches[0].len() * 3 - 1] ^= 1;
+    std::fs::write(&path, object).expect("written");
+
+    let found = remote.offset_for_timestamp(NOW + 1, Limits::default()).await.expect("an intact block");
+    assert_eq!(found.map(|record| record.offset), Some(1));
+    for (offset, batch) in (0..).zip(&batches) {
+        let bounds = ReadBounds { max_bytes: 1, min_one_batch: true };
+        let read = remote.read(ReadRange { offset, upper_bound: 5, bounds, wants_aborted: false }).await;
+        match offset {
+            2 => assert!(matches!(read, Err(ObjectError::Corrupt { .. }))),
+            _ => assert!(read.expect("an intact block").expect("a record").to_bytes() == batch, "{offset}"),
+        }
+    }
 }
