@@ -41,15 +41,16 @@ impl Log {
     }
 
     async fn trusted_txns(&self, offsets: Range<i64>) -> Option<Vec<AbortedTxn>> {
-        let segments: Vec<Arc<Segment>> = {
+        let (segments, compacted): (Vec<Arc<Segment>>, _) = {
             let state = self.state.lock();
             if state.producers.missed_from.is_some() {
                 return None;
             }
             let matters = |segment: &&Arc<Segment>| segment.has_txns() || !segment.trusts_txns_from(offsets.start);
-            segments_from(&state, offsets.start).filter(matters).cloned().collect()
+            (segments_from(&state, offsets.start).filter(matters).cloned().collect(), compacted_in(&state, &offsets))
         };
-        if self.may_have_uncompacted_copy(&offsets) {
+        // A copy from before the compaction has aborted records that the indexes may no longer list.
+        if compacted.iter().any(|segment| has_changed_length(segment)) {
             return None;
         }
         let mut found = Vec::new();
@@ -59,18 +60,6 @@ impl Log {
             }
         }
         Some(found)
-    }
-
-    /// Returns whether a compacted segment's file has changed its length. A copy from before the compaction has aborted
-    /// records that the indexes may no longer list.
-    fn may_have_uncompacted_copy(&self, offsets: &Range<i64>) -> bool {
-        let state = self.state.lock();
-        let end = offsets.end.min(state.first_dirty).min(state.writer.segment.base_offset);
-        let compacted = segments_from(&state, offsets.start).take_while(|segment| segment.base_offset < end);
-        let compacted: Vec<Arc<Segment>> = compacted.filter(|segment| !segment.is_padded()).cloned().collect();
-        drop(state);
-        let len_of = |segment: &Segment| segment.log.get().and_then(|file| file.len());
-        compacted.iter().any(|segment| len_of(segment).is_ok_and(|len| len != segment.size()))
     }
 
     /// Returns the index entries that overlap `offsets`, unverified.
@@ -187,4 +176,15 @@ impl Log {
 fn segments_from(state: &State, offset: i64) -> impl Iterator<Item = &Arc<Segment>> {
     let sealed = state.sealed.range(state.segment_at(offset).base_offset..);
     sealed.map(|(_, segment)| segment).chain([&state.writer.segment])
+}
+
+/// Returns the compacted segments with any of `offsets`.
+fn compacted_in(state: &State, offsets: &Range<i64>) -> Vec<Arc<Segment>> {
+    let end = offsets.end.min(state.first_dirty).min(state.writer.segment.base_offset);
+    let compacted = segments_from(state, offsets.start).take_while(|segment| segment.base_offset < end);
+    compacted.filter(|segment| !segment.is_padded()).cloned().collect()
+}
+
+fn has_changed_length(segment: &Segment) -> bool {
+    segment.log.get().and_then(|file| file.len()).is_ok_and(|len| len != segment.size())
 }
