@@ -11,6 +11,7 @@ use goatq_protocol::message::{DescribeConfigsRequest, IncrementalAlterConfigsReq
 use serde::Serialize;
 
 use super::error::on_topic;
+use super::topics::Topic;
 use super::{Admin, Result, Target, check, single};
 
 pub(crate) const MAX_TOPICS_PER_REQUEST: usize = 500;
@@ -139,11 +140,20 @@ impl Admin {
 
     /// Returns the configs of each topic that the user may describe.
     pub async fn all_topic_configs(&self) -> Result<Vec<(String, Result<Vec<ConfigEntry>>)>> {
-        let topics = Vec::from_iter(self.topics(None).await?.into_iter().map(|topic| Resource::Topic(topic.name)));
+        self.configs_of_topics(&self.topics(None).await?, &[]).await
+    }
+
+    /// Returns the given configs of each topic. Without `keys`, returns all of them.
+    pub async fn configs_of_topics(
+        &self,
+        topics: &[Topic],
+        keys: &[&str],
+    ) -> Result<Vec<(String, Result<Vec<ConfigEntry>>)>> {
+        let topics = Vec::from_iter(topics.iter().map(|topic| Resource::Topic(topic.name.clone())));
         let mut all = Vec::new();
         for chunk in topics.chunks(MAX_TOPICS_PER_REQUEST) {
             let results =
-                self.call(Target::Any, &describe_request(chunk, &[]), 4, |response| Ok(response.results)).await?;
+                self.call(Target::Any, &describe_request(chunk, keys), 4, |response| Ok(response.results)).await?;
             all.extend(results.iter().map(|result| (result.resource_name.to_string(), entries(result))));
         }
         Ok(all)

@@ -105,12 +105,13 @@ impl Verify {
 
 /// Counts the tiered topics, as far as the user may describe their configs.
 async fn tiered_note(admin: &Admin, topics: &[Topic]) -> Option<String> {
-    let mut tiered = admin.all_topic_configs().await.ok()?;
-    tiered.retain(|(name, configs)| {
-        configs.as_ref().is_ok_and(|configs| value_of(configs, "remote.storage.enable") == Some(true))
-            && topics.iter().any(|topic| topic.name == *name)
-    });
-    let tiered = tiered.len();
+    const KEY: &str = "remote.storage.enable";
+    let described = match admin.configs_of_topics(topics, &[KEY]).await {
+        Ok(described) => described,
+        Err(error) => return Some(format!("No object of a tiered topic was read. Cannot count those topics: {error}")),
+    };
+    let configs = described.iter().flat_map(|(_, configs)| configs);
+    let tiered = configs.filter(|configs| value_of(configs, KEY) == Some(true)).count();
     (tiered > 0).then(|| format!("Tiered topics, whose objects in the store were not read: {tiered}."))
 }
 
