@@ -69,9 +69,8 @@ impl Reconciler {
                 let topic_id = &dir.correct_topic_id(found, images.after.topics.id_of(topic));
                 let deletion = topic_id.and_then(|id| images.after.topics.deletions().get(id));
                 let current_name = deletion.map_or(topic.as_str(), |deletion| &deletion.current_name);
-                let id_in = |image: &MetadataImage, name| image.topics.any_by_name(name).map(|topic| topic.id);
-                let (earlier_id, current_id) =
-                    (id_in(images.before, topic.as_str()), id_in(images.after, current_name));
+                let earlier_id = id_in(images.before, topic);
+                let current_id = id_in(images.after, current_name);
                 // A crash during creation leaves a folder without an id.
                 let is_current = topic_id.or(earlier_id).is_none_or(|id| Some(id) == current_id);
                 match self.assignment(images.after, current_name, *partition) {
@@ -137,9 +136,8 @@ impl Reconciler {
     /// may be outdated, so a replica that could lead keeps them even if its topic has another id.
     fn may_have_lost(&self, images: Transition<'_>, topic: &str, partition: i32) -> bool {
         let Some(assigned) = self.assignment(images.after, topic, partition) else { return false };
-        let id_in = |image: &MetadataImage| image.topics.any_by_name(topic).map(|topic| topic.id);
         let could_lead = is_eligible(assigned, self.node_id) || assigned.isr.is_empty();
-        could_lead || id_in(images.before).is_none_or(|id| Some(id) == id_in(images.after))
+        could_lead || id_in(images.before, topic).is_none_or(|id| Some(id) == id_in(images.after, topic))
     }
 
     /// Applies rule 5 where the checkpoints cannot tell which logs a directory had. They may be lost. Or a log has moved
@@ -315,4 +313,8 @@ impl Reconciler {
             Err(error) => tracing::error!(%from, reason, %error, "failed to quarantine a log; the next start retries"),
         }
     }
+}
+
+fn id_in(image: &MetadataImage, name: &str) -> Option<Uuid> {
+    image.topics.any_by_name(name).map(|topic| topic.id)
 }

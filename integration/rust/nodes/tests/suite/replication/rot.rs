@@ -21,7 +21,7 @@ use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use crate::replication::lost_disks::goatq;
 use crate::replication::racks::RACKS;
 use crate::replication::support::{
-    PARTITIONS, TOPIC, assert_replicas_equal, await_isr_size, cluster, metric, segments,
+    PARTITIONS, TOPIC, assert_replicas_equal, await_isr_size, cluster, metric, partition_metadata, segments,
 };
 
 const VICTIM: i32 = 2;
@@ -252,7 +252,7 @@ fn damage_later_epoch(byte: u64, stop_follower: impl Fn(&mut Node)) -> Cluster {
     let folder = cluster.node(1).data().join(format!("{TOPIC}-0"));
     stop_follower(cluster.node(2));
     await_isr_of_first(&cluster.nodes[2], &[1]);
-    assert!(cluster.node(1).terminate().unwrap().success());
+    stop(cluster.node(1));
 
     let segment = folder.join("00000000000000000000.log");
     let positions = batch_positions(&segment).unwrap();
@@ -272,11 +272,9 @@ fn damage_later_epoch(byte: u64, stop_follower: impl Fn(&mut Node)) -> Cluster {
 
 fn await_isr_of_first(node: &Node, expected: &[i32]) {
     wait_until("the ISR has changed", || {
-        let (_, output) = crate::mirror::goatq(node, &format!("topic describe {TOPIC} --json"));
-        let described: serde_json::Value = serde_json::from_str(&output)?;
-        let mut isr: Vec<i32> = serde_json::from_value(described["partitions"][0]["isr"].clone())?;
+        let mut isr = partition_metadata(node, 0)?.isr_nodes;
         isr.sort_unstable();
-        anyhow::ensure!(isr == expected, "{output}");
+        anyhow::ensure!(isr == expected, "{isr:?}");
         Ok(Some(()))
     })
     .unwrap();

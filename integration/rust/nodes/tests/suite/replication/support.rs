@@ -32,7 +32,7 @@ pub(crate) fn cluster(extra_settings: &[&str]) -> Cluster {
     cluster
 }
 
-fn partition_metadata(node: &Node, index: i32) -> anyhow::Result<MetadataResponsePartition> {
+pub(crate) fn partition_metadata(node: &Node, index: i32) -> anyhow::Result<MetadataResponsePartition> {
     partition(node, TOPIC, index)?.ok_or_else(|| anyhow::anyhow!("the partition is not in the metadata yet"))
 }
 
