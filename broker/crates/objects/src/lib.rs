@@ -24,7 +24,7 @@ mod writer;
 
 pub use bucket::Bucket;
 pub use bucket::Listed;
-pub(crate) use footer::Block;
+pub use footer::Block;
 pub use footer::Seal;
 pub use footer::SegmentState;
 pub use layout::Layout;

@@ -65,17 +65,25 @@ impl SegmentReader {
 
     /// Reads the batches of `blocks` with one request, and verifies them.
     pub async fn read(&self, blocks: Range<usize>) -> Result<Bytes> {
+        let (batches, corruption) = self.read_until_corrupt(blocks).await?;
+        corruption.map_or(Ok(batches), Err)
+    }
+
+    /// Like [`Self::read`], but if intact blocks precede a corrupt one, returns them with its error.
+    pub async fn read_until_corrupt(&self, blocks: Range<usize>) -> Result<(Bytes, Option<ObjectError>)> {
         let blocks = self.blocks().get(blocks).unwrap_or_default();
-        let (Some(first), Some(last)) = (blocks.first(), blocks.last()) else { return Ok(Bytes::new()) };
+        let (Some(first), Some(last)) = (blocks.first(), blocks.last()) else { return Ok((Bytes::new(), None)) };
         let bytes = self.bucket.get_range(&self.key, first.position..last.end()).await?;
         let mut rest = bytes.clone();
         for block in blocks {
             if crc32c::crc32c(&rest.split_to(block.bytes as usize)) != block.checksum {
-                let reason = format!("wrong checksum for the block at offset {}", block.base_offset);
-                return Err(ObjectError::corrupt(&self.key, reason));
+                let reason = format!("wrong checksum for offsets {} to {}", block.base_offset, block.next_offset - 1);
+                let error = ObjectError::corrupt(&self.key, reason);
+                let intact = bytes.slice(..(block.position - first.position) as usize);
+                return if intact.is_empty() { Err(error) } else { Ok((intact, Some(error))) };
             }
         }
-        Ok(bytes)
+        Ok((bytes, None))
     }
 
     /// Reads and verifies every block.

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use goatq_controller::record::RemoteEntry;
-use goatq_objects::{ObjectError, SegmentReader};
+use goatq_objects::{Block, ObjectError, SegmentReader};
 use goatq_protocol::record::split;
 use goatq_protocol::{PartitionId, Uuid};
 use goatq_storage::log::{AbortedTxn, Batches};
@@ -77,11 +77,23 @@ impl PendingReads {
     }
 }
 
-/// The verified batches of consecutive blocks.
+/// The verified batches of consecutive blocks. They end before a corrupt one.
 pub(super) struct Chunk {
+    blocks: Vec<Block>,
     batches: Bytes,
     /// Whether a reader has started the loads of the next chunks.
     has_read_ahead: AtomicBool,
+}
+
+impl Chunk {
+    /// Returns the batches from `block` on. A chunk lacks those from a corrupt block on, and those of a replacement.
+    fn batches_from(&self, block: &Block) -> Option<Bytes> {
+        if !self.blocks.contains(block) {
+            return None;
+        }
+        let skip = (block.position - self.blocks[0].position) as usize;
+        (skip < self.batches.len()).then(|| self.batches.slice(skip..))
+    }
 }
 
 /// The chunk that holds an offset.
@@ -90,9 +102,8 @@ pub(super) struct Location {
     footer: Arc<SegmentReader>,
     blocks: Range<usize>,
     bytes: u64,
-    /// The offset's block, and its position in the chunk.
+    /// The offset's block.
     block: usize,
-    skip: usize,
     next_offset: i64,
 }
 
@@ -107,7 +118,10 @@ impl Location {
     /// Returns the cached chunk that holds a block, or else a new one that starts with it.
     pub(super) fn of_block(store: &RemoteStore, segment: Uuid, footer: Arc<SegmentReader>, block: usize) -> Self {
         let wanted = footer.span(block, (store.reader_share() / 2).min(MAX_CHUNK_BYTES));
-        Self::new(segment, footer, store.chunks.blocks_for(segment, wanted), block)
+        let mut blocks = store.chunks.blocks_for(segment, wanted);
+        // The cached chunk may come from an object whose replacement is shorter.
+        blocks.end = blocks.end.min(footer.blocks().len());
+        Self::new(segment, footer, blocks, block)
     }
 
     fn new(segment: Uuid, footer: Arc<SegmentReader>, blocks: Range<usize>, block: usize) -> Self {
@@ -117,7 +131,6 @@ impl Location {
         Self {
             id: (segment, blocks.start, blocks.end),
             bytes: last.position + u64::from(last.bytes) - first.position,
-            skip: (all[block].position - first.position) as usize,
             next_offset: last.next_offset,
             block,
             blocks,
@@ -133,31 +146,37 @@ impl Location {
         let footer_id = (self.id.0, 0, 0);
         Box::pin(async move {
             store.fetches.throttle(bytes).await;
+            let read = footer.read_until_corrupt(blocks.clone()).await;
             // The object may have been replaced.
-            let batches = footer.read(blocks).await.inspect_err(|_| store.footers.forget(footer_id))?;
+            let (batches, corruption) = read.inspect_err(|_| store.footers.forget(footer_id))?;
+            if let Some(error) = corruption {
+                store.count_error(&error);
+            }
             store.fetches.bytes.add(bytes);
-            Ok(Chunk { batches, has_read_ahead: AtomicBool::new(false) })
+            Ok(Chunk { blocks: footer.blocks()[blocks].to_vec(), batches, has_read_ahead: AtomicBool::new(false) })
         })
     }
 
-    /// Returns the chunk. If it is corrupt, the location shrinks to the offset's block, which may be intact.
-    async fn chunk(&mut self, store: &Arc<RemoteStore>) -> Result<Arc<Chunk>> {
+    /// Returns the chunk, and its batches from the offset's block on. Fails as corrupt only if that block is.
+    async fn chunk(&mut self, store: &Arc<RemoteStore>) -> Result<(Arc<Chunk>, Bytes)> {
         loop {
             match store.chunks.get(self.id, self.bytes, || self.load(store)).await {
-                Err(error @ ObjectError::Corrupt { .. }) if self.blocks.len() > 1 => {
-                    store.count_error(&error);
-                    *self = Self::new(self.id.0, self.footer.clone(), self.block..self.block + 1, self.block);
-                }
-                result => return result,
+                Ok(chunk) => match chunk.batches_from(&self.footer.blocks()[self.block]) {
+                    Some(batches) => return Ok((chunk, batches)),
+                    None => store.chunks.forget(self.id),
+                },
+                Err(ObjectError::Corrupt { .. }) if self.blocks.start < self.block => {}
+                Err(error) => return Err(error),
             }
+            *self = Self::new(self.id.0, self.footer.clone(), self.block..self.blocks.end, self.block);
         }
     }
 
     /// Returns the batches from the block to the end of the chunk, for a reader that will not return.
     pub(super) async fn read_once(mut self, store: &Arc<RemoteStore>) -> Result<Bytes> {
-        let chunk = self.chunk(store).await?;
+        let (_, batches) = self.chunk(store).await?;
         store.chunks.release(self.id);
-        Ok(chunk.batches.slice(self.skip..))
+        Ok(batches)
     }
 }
 
@@ -177,19 +196,19 @@ impl RemoteLog {
         Ok(None)
     }
 
-    async fn chunk_at(&self, offset: i64) -> Result<Option<(Arc<Chunk>, Location)>> {
+    async fn chunk_at(&self, offset: i64) -> Result<Option<(Arc<Chunk>, Bytes, Location)>> {
         let Some(mut location) = self.locate(offset).await? else { return Ok(None) };
-        Ok(Some((location.chunk(&self.store).await?, location)))
+        let (chunk, batches) = location.chunk(&self.store).await?;
+        Ok(Some((chunk, batches, location)))
     }
 
     /// Reads batches of one chunk. Returns `None` if the remote log has no record at or after the offset.
     pub(crate) async fn read(self: &Arc<Self>, read: ReadRange) -> Result<Option<Batches>> {
         self.store.pending.lock().move_reader(self.partition_id(), read.offset, read.offset);
-        let Some((chunk, location)) = self.chunk_at(read.offset).await? else { return Ok(None) };
+        let Some((chunk, batches, location)) = self.chunk_at(read.offset).await? else { return Ok(None) };
         if !chunk.has_read_ahead.swap(true, Ordering::Relaxed) {
             self.store.background.spawn(self.clone().read_ahead(location.next_offset, location.bytes));
         }
-        let batches = chunk.batches.slice(location.skip..);
         let (selected, next_offset) = select(&batches, read);
         self.store.pending.lock().move_reader(self.partition_id(), read.offset, next_offset);
         if selected.end == batches.len() {

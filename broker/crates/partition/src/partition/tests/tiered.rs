@@ -168,4 +168,5 @@ async fn a_corrupt_remote_block_withholds_no_other_block() {
             _ => assert!(read.expect("an intact block").expect("a record").to_bytes() == batch, "{offset}"),
         }
     }
+    assert_eq!(remote.store.errors.get(), 1, "one read has supplied the blocks before the corrupt one");
 }
