@@ -12,7 +12,8 @@ pub(super) fn findings(node: i32, status: &TieringStatus) -> Vec<Finding> {
     let finding =
         |severity, summary: &str, remedy| Finding::new(severity, CHECK, format!("node {node} {summary}"), remedy);
     let check_store = "Check the store, remote.log.storage.url and the credentials. Local logs grow meanwhile.";
-    let restore = "Restore the object from a copy of the bucket. Until then, consumers can seek past its end.";
+    let restore = "Restore the object from a copy of the bucket. Until then, consumers can seek past the offsets with a \
+        wrong checksum, or else past the object's end.";
     let catch_up = "Check the store's throughput, remote.log.manager.copy.max.bytes.per.second and open transactions.";
     let is_up = status.store_error.is_none();
     let slow = (is_up && status.probe_seconds > SLOW_PROBE_SECONDS)

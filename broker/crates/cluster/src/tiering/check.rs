@@ -201,11 +201,12 @@ impl Tiering {
         replacement: Option<&Key>,
         check: Check,
     ) -> Result<Option<ObjectError>> {
+        let start = remote.manifest.start_offset;
         let mut reads = 0;
         loop {
             self.pace(check, 0).await;
             let result = match entry.level {
-                0 => async { self.read_blocks(&remote.open_one(entry, replacement).await?, check).await }.await,
+                0 => async { self.read_blocks(&remote.open_one(entry, replacement).await?, start, check).await }.await,
                 _ => remote.read_page(*entry).await.map(drop),
             };
             reads += 1;
@@ -218,8 +219,14 @@ impl Tiering {
         }
     }
 
-    async fn read_blocks(&self, reader: &SegmentReader, check: Check) -> std::result::Result<(), ObjectError> {
-        let mut next = 0;
+    /// Verifies the blocks from offset `start` on. The records of the others are deleted.
+    async fn read_blocks(
+        &self,
+        reader: &SegmentReader,
+        start: i64,
+        check: Check,
+    ) -> std::result::Result<(), ObjectError> {
+        let Some(mut next) = reader.block_at_offset(start) else { return Ok(()) };
         while next < reader.blocks().len() {
             let span = reader.span(next, READ_BYTES);
             next = span.end;

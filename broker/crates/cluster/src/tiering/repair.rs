@@ -29,10 +29,11 @@ impl Tiering {
         let key = remote.next_replacement(entry, self.random()).await?;
         let mut writer = SegmentWriter::new(bucket, key.clone());
         let copied = self.copy(task, &view, offsets.clone(), &mut writer).await;
-        let is_same = is_gap(entry)
-            || offsets.start > entry.base_offset
-            || writer.data_bytes() == entry.end_position.abs_diff(entry.base_position);
-        if copied.is_err() || !is_same {
+        let uploaded_bytes = entry.end_position.abs_diff(entry.base_position);
+        let is_same = is_gap(entry) || offsets.start > entry.base_offset || writer.data_bytes() == uploaded_bytes;
+        // Replicas compact at different times. Elsewhere only `cluster skip-lost` shortens a segment.
+        let has_skipped = writer.data_bytes() < uploaded_bytes && partition.log().first_dirty_offset() <= offsets.start;
+        if copied.is_err() || !(is_same || has_skipped) {
             writer.abort().await;
             return copied.map(|()| false);
         }
@@ -40,6 +41,13 @@ impl Tiering {
         let summary = writer.finish(state).await?;
         remote.open_one(entry, Some(&key)).await?.verify().await?;
         self.store.copies.bytes.add(summary.seal.size);
+        if !is_same {
+            tracing::warn!(
+                ?partition,
+                ?offsets,
+                "the object's replacement lacks records that an operator has given up"
+            );
+        }
         Ok(true)
     }
 }

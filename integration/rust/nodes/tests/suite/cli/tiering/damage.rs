@@ -1,5 +1,7 @@
 //! Objects that are lost or damaged in the store.
 
+use rdkafka::producer::{BaseProducer, BaseRecord};
+
 use super::*;
 
 fn flip_first_batch(path: &Path) {
@@ -47,4 +49,62 @@ fn damage_is_repaired_from_the_local_log_or_else_reported() {
     cli.ok("topic trim t --before 40 -y");
     let replacements = |folder: &PathBuf| std::fs::read_dir(folder).map_or(0, Iterator::count);
     wait_for(0, || files(&store, "replacements").iter().map(replacements).sum());
+}
+
+/// Uploads one object with offsets 0 to 2, each in a block of its own, and corrupts the second block.
+fn corrupt_second_block(node: &mut Node, cli: &Cli, store: &Path, is_local_corrupt: bool) {
+    const RECORD_BYTES: usize = 300 << 10;
+    cli.ok("cluster config set remote.log.check.bytes.per.second=0");
+    cli.ok("topic alter t -c local.retention.bytes=-2 -c segment.ms=3600000 -c segment.bytes=1048576");
+    let producer: BaseProducer = goatq_integration::client::config(node).create().unwrap();
+    for _ in 0..4 {
+        producer.send(BaseRecord::<str, _>::to("t").payload(&vec![b'x'; RECORD_BYTES])).unwrap();
+        producer.flush(CLIENT_TIMEOUT).unwrap();
+    }
+    wait_for(2, || list_offset(node, LATEST_TIERED_TIMESTAMP).0);
+    let mut paths = files(store, "segment");
+    if is_local_corrupt {
+        paths.push(node.data().join("t-0/00000000000000000000.log"));
+    } else {
+        cli.ok("topic alter t -c local.retention.bytes=0");
+        wait_until("the local copy is gone", || Ok((list_offset(node, EARLIEST_LOCAL_TIMESTAMP).0 >= 3).then_some(())))
+            .unwrap();
+    }
+    while_stopped(node, || {
+        for path in paths {
+            let mut bytes = std::fs::read(&path).unwrap();
+            bytes[RECORD_BYTES * 3 / 2] ^= 1;
+            std::fs::write(path, bytes).unwrap();
+        }
+    });
+}
+
+#[track_caller]
+fn assert_offsets(cli: &Cli, expected: &[i64]) {
+    let records = cli.ok("topic consume t -e --json");
+    let offset = |line| serde_json::from_str::<serde_json::Value>(line).unwrap()["offset"].as_i64().unwrap();
+    assert_eq!(Vec::from_iter(records.lines().map(offset)), expected);
+}
+
+#[test]
+fn local_retention_goes_on_after_a_record_of_a_corrupt_object_is_given_up() {
+    let (mut node, cli, store) = start();
+    corrupt_second_block(&mut node, &cli, &store, true);
+    cli.shows("cluster verify t", "skip-lost t:0 --offsets 1-1");
+    cli.ok("cluster skip-lost t:0 --offsets 1-1 --yes");
+    cli.ok("topic alter t -c local.retention.bytes=0");
+    wait_for(true, || list_offset(&node, EARLIEST_LOCAL_TIMESTAMP).0 >= 3);
+    assert_offsets(&cli, &[0, 2, 3]);
+    assert!(node.log().contains("lacks records that an operator has given up"));
+}
+
+#[test]
+fn a_corrupt_block_is_reported_until_it_is_trimmed() {
+    let (mut node, cli, store) = start();
+    corrupt_second_block(&mut node, &cli, &store, false);
+    cli.ok("cluster config set remote.log.check.bytes.per.second=1000000000");
+    cli.shows("cluster doctor", "wrong checksum for offsets 1 to 1");
+    cli.ok("topic trim t --before 2 -y");
+    wait_for(0, || metric(&node, "goatq_remote_damaged_objects"));
+    assert_offsets(&cli, &[2, 3]);
 }
