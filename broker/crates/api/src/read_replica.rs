@@ -45,6 +45,7 @@ async fn read(cx: &RequestContext, body: Bytes) -> Result<ReadReplicaResponse, E
     if let Some(missing) = missing.find(|missing| missing.contains(&offset)) {
         response.missing_until = missing.end;
         response.is_uploaded = partition.remote_end_offset().is_some_and(|end| offset < end);
+        response.is_mislabeled = log.crc_of_mislabeled(offset).is_some();
     } else if offset < log.log_end_offset() {
         let read = async { log.read(offset, MAX_BYTES, i64::MAX, true)?.batches().await };
         response.batches = read.await.map_err(|_| ErrorCode::KafkaStorageError)?.to_bytes();

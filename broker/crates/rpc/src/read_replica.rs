@@ -40,4 +40,7 @@ pub struct ReadReplicaResponse {
     /// The partition epoch in which this log counts in a comparison after a crash, or -1.
     #[field(tag = 2, default = "-1")]
     pub partition_epoch: i32,
+    /// Without batches: whether the replica has the batch, and has yet to correct its leader epoch.
+    #[field(tag = 3)]
+    pub is_mislabeled: bool,
 }

@@ -139,7 +139,8 @@ impl Attempt<'_> {
         }
         let is_accepted = self.orders.accepted_losses.iter().any(|it| it.start <= hole.start && until <= it.end);
         // The replica needs no copy of such a batch, and only prefers another's word on its epoch.
-        let is_blocked = self.partition.is_leader() || !self.sources.is_local_in_sync();
+        // It does not wait for that while the leader cannot serve the batch, or while it is out of the ISR.
+        let is_blocked = self.sources.has_heard_leader() || !self.sources.is_local_in_sync();
         let has_waited = self.partition.repair_status().error.is_some() && is_blocked;
         if self.log.crc_of_mislabeled(hole.start).is_some() && (is_certain || is_accepted || has_waited) {
             return Step::Relabel;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use goatq_controller::image::PartitionImage;
+use goatq_controller::image::{NO_LEADER, PartitionImage};
 use goatq_partition::{Partition, verified_batches};
 use goatq_protocol::record::Batch;
 use goatq_protocol::wire::Records;
@@ -66,6 +66,11 @@ impl<'a> Sources<'a> {
 
     pub(super) fn is_local_in_sync(&self) -> bool {
         self.assigned.isr.contains(&self.repairer.node_id)
+    }
+
+    /// Returns whether this replica leads, or the leader has responded to every read.
+    pub(super) fn has_heard_leader(&self) -> bool {
+        self.assigned.leader != NO_LEADER && !self.failures.contains_key(&Source::Replica(self.assigned.leader))
     }
 
     /// Describes a source that failed, and may still have what is missing.
@@ -128,6 +133,10 @@ impl<'a> Sources<'a> {
         }
         if response.is_uploaded && offset >= self.remote_end {
             return Err(format!("offset {offset} is in the object store, but not yet in this node's metadata"));
+        }
+        // Two such replicas must not wait for each other.
+        if response.is_mislabeled && self.partition.log().crc_of_mislabeled(offset).is_none() {
+            return Err(format!("it has yet to correct the leader epoch of offset {offset}"));
         }
         // Any other replica may have another history, even a member of the ELR if its disk was just restored.
         let batches = self.accepted(offset, response.batches, if is_in_sync { response.high_watermark } else { 0 })?;

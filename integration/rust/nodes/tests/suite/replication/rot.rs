@@ -348,3 +348,34 @@ fn a_repair_corrects_the_negative_epoch_of_its_source() {
     wait_until("the segment is as it was", || Ok((std::fs::read(segment(&damaged))? == original).then_some(())))
         .unwrap();
 }
+
+/// Broker 3 might know the batch's epoch, but consumers should not wait for it.
+#[test]
+fn a_follower_corrects_an_epoch_by_itself_if_the_leader_lacks_the_batch() {
+    let mut cluster = Cluster::start_with(3, &["min.insync.replicas=2", "auto.leader.rebalance.enable=false"]).unwrap();
+    goatq(&cluster.nodes[0], "cluster wait --brokers 3");
+    goatq(&cluster.nodes[0], &format!("topic create {TOPIC} -p 1 -r 3"));
+    for value in ["a", "b", "c"] {
+        goatq(&cluster.nodes[0], &format!("topic produce {TOPIC} --value {value}"));
+    }
+    // After a restart the records are on the disk, and in no cache.
+    for id in [1, 2] {
+        stop(cluster.node(id));
+        cluster.node(id).restart().unwrap();
+        await_isr_of_first(&cluster.nodes[2], &[1, 2, 3]);
+    }
+    stop(cluster.node(3));
+    await_isr_of_first(&cluster.nodes[0], &[1, 2]);
+    let leader = partition_metadata(&cluster.nodes[0], 0).unwrap().leader_id;
+    for (node, id) in cluster.nodes.iter().zip([1, 2]) {
+        let segment = node.data().join(format!("{TOPIC}-0/00000000000000000000.log"));
+        let position = batch_positions(&segment).unwrap()[&1] + if id == leader { RECORDS_AT } else { EPOCH_AT };
+        OpenOptions::new().write(true).open(segment).unwrap().write_all_at(&[0x80], position).unwrap();
+    }
+    let (_, report) = crate::mirror::goatq(&cluster.nodes[0], &format!("cluster verify {TOPIC}"));
+    assert!(!report.contains("has a good copy"), "{report}");
+    let repairs = |node| metric(node, "goatq_replication_healed_logs_total");
+    wait_until("both are repaired", || Ok(cluster.nodes[..2].iter().all(|node| repairs(node) > 0).then_some(())))
+        .unwrap();
+    assert_eq!(goatq(&cluster.nodes[0], &format!("topic consume {TOPIC} -e")), "a\nb\nc\n");
+}
