@@ -10,7 +10,7 @@ fn an_open_transaction_is_listed_described_and_aborted() {
     let secured = Secured::start();
     let (root, app) = (secured.login("root", "secret"), secured.add_user("app"));
     root.shows("transaction list", "No transactions.");
-    root.ok("topic create t");
+    root.ok("topic create t -c retention.ms=-1");
     let (stuck, done) = (open_transaction(&secured.node, "t", "stuck"), open_transaction(&secured.node, "t", "done"));
     done.commit_transaction(CLIENT_TIMEOUT).unwrap();
     root.shows("transaction list", "done CompleteCommit");

@@ -45,7 +45,7 @@ fn a_planned_fail_back_keeps_the_records_and_brings_each_kind_of_state_in_line()
 #[test]
 fn a_fail_back_after_a_forced_promotion_sets_aside_what_diverged() {
     let ((mut old, old_cli), (standby, cli)) = (primary(), cluster());
-    old_cli.ok("topic create atomic -p 1");
+    old_cli.ok("topic create atomic -p 1 -c retention.ms=-1");
     let open = open_transaction(&old, "atomic", "writer");
     cli.ok(&format!("mirror create m --source {} {MIRROR_ALL}", old.bootstrap()));
     cli.shows("mirror promote m --dry-run", "abort 1 open");
@@ -128,9 +128,9 @@ fn a_backup_of_a_forced_standby_keeps_the_skipped_schema_ids() {
 #[test]
 fn a_reversal_aborts_only_the_transactions_of_its_topics() {
     let ((old, old_cli), (standby, cli)) = (cluster(), cluster());
-    old_cli.ok("topic create t -p 1");
+    old_cli.ok("topic create t -p 1 -c retention.ms=-1");
     switch(&old, &cli);
-    old_cli.ok("topic create local -p 1");
+    old_cli.ok("topic create local -p 1 -c retention.ms=-1");
     let [left, running] = ["t", "local"].map(|topic| open_transaction(&old, topic, topic));
     let consumer: BaseConsumer = client::config(&old).set("group.id", "g").create().unwrap();
     let mut offsets = TopicPartitionList::new();
