@@ -59,6 +59,11 @@ impl Schedule {
     }
 }
 
+/// Starts without delays. The disks then know that no write completes while this thread blocks.
+pub fn init() {
+    Delays { read: |_, _| ready(()).boxed(), job: |job| ready(job()).boxed() }.install();
+}
+
 /// Delays the reads and jobs of all nodes from now on.
 pub(crate) fn start(seed: u64) {
     SCHEDULE.set(Schedule::new(seed));

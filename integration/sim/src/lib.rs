@@ -24,7 +24,8 @@ pub mod clock;
 pub mod crash_budget;
 mod damage;
 pub mod defect;
-mod delays;
+#[doc(hidden)]
+pub mod delays;
 mod disk_faults;
 pub mod hunt;
 pub mod incidents;

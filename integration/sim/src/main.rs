@@ -273,6 +273,7 @@ fn main() -> anyhow::Result<ExitCode> {
 /// Runs one simulation in this process. All randomness derives from the seed.
 fn replay(seed: u64, mode: Mode, options: Options) -> ExitCode {
     mad_turmoil::rand::set_rng(StdRng::seed_from_u64(seed));
+    goatq_sim::delays::init();
     let printed = tracing_subscriber::fmt::layer().with_ansi(std::io::stdout().is_terminal()).without_time();
     tracing_subscriber::registry()
         .with(printed.with_filter(EnvFilter::from_default_env()))
