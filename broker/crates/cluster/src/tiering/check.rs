@@ -68,7 +68,13 @@ impl Tiering {
         let index = task.partition.index();
         if check == Check::Size {
             let keys = (topic_id, index, Uuid::ZERO)..(topic_id, index + 1, Uuid::ZERO);
-            let known: Vec<_> = self.state.damaged.lock().range(keys).map(|(_, (entry, _))| *entry).collect();
+            let mut known: Vec<_> = self.state.damaged.lock().range(keys).map(|(_, (entry, _))| *entry).collect();
+            // The store could not supply these offsets, and a restart forgets that an operator has given them up.
+            for skipped in task.partition.repair_status().skipped {
+                if skipped.start >= task.partition.local_start_offset() {
+                    known.extend(remote.segment_at(skipped.start).await?.filter(|entry| !known.contains(entry)));
+                }
+            }
             for entry in known {
                 self.check_and_repair(task, &remote, &entry, check).await?;
             }
@@ -184,6 +190,10 @@ impl Tiering {
         for key in remote.replacements(entry).await? {
             if self.read_repeatedly(remote, entry, Some(&key), check).await?.is_none() {
                 self.check_store().await?;
+                // An operator may have restored the segment meanwhile, with records that the replacement lacks.
+                if self.read_repeatedly(remote, entry, None, Check::Urgent).await?.is_none() {
+                    return Ok(None);
+                }
                 for key in damaged {
                     self.store.bucket().await?.delete(&key).await?;
                 }

@@ -17,7 +17,7 @@ use goatq_storage::log::LogView;
 use super::{ReplicaTask, Result, TierError, Tiering};
 
 /// Bytes read from the log at a time.
-const READ_BYTES: usize = 1 << 20;
+pub(super) const READ_BYTES: usize = 1 << 20;
 /// The most requests that one upload has in flight.
 const MAX_DEPTH: usize = 4;
 /// Backoff before an upload is submitted to the controller again.

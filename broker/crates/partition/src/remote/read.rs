@@ -196,6 +196,11 @@ impl RemoteLog {
         Ok(None)
     }
 
+    /// Returns the offset after the block that has `offset`.
+    pub async fn end_of_block(&self, offset: i64) -> Result<Option<i64>> {
+        Ok(self.locate(offset).await?.map(|location| location.footer.blocks()[location.block].next_offset))
+    }
+
     async fn chunk_at(&self, offset: i64) -> Result<Option<(Arc<Chunk>, Bytes, Location)>> {
         let Some(mut location) = self.locate(offset).await? else { return Ok(None) };
         let (chunk, batches) = location.chunk(&self.store).await?;

@@ -226,7 +226,8 @@ impl Attempt<'_> {
         let mut repair = self.begin(segment.start).await?;
         repair.allow_gaps();
         while repair.next_offset() < repair.end() {
-            match self.sources.read(source, repair.next_offset()).await.map_err(RepairError::Source)? {
+            let found = self.sources.read(source, repair.next_offset()).await;
+            match found.map_err(|failure| RepairError::Source(failure.reason))? {
                 Found::Copy(copy) => repair = self.add(repair, copy).await?,
                 _ => return Err(RepairError::Incomplete(repair.next_offset())),
             }

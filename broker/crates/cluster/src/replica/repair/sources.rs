@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use goatq_controller::image::{NO_LEADER, PartitionImage};
-use goatq_partition::{Partition, verified_batches};
+use goatq_partition::{Partition, PartitionReadError, verified_batches};
 use goatq_protocol::record::Batch;
 use goatq_protocol::wire::Records;
 use tokio::time::timeout;
@@ -46,13 +46,25 @@ pub(super) enum Found {
     },
 }
 
+/// Why a source has supplied nothing.
+pub(super) struct Failure {
+    pub(super) reason: String,
+    /// The end of the store's corrupt block. A source that has failed otherwise is not asked again.
+    until: Option<i64>,
+}
+
+impl From<String> for Failure {
+    fn from(reason: String) -> Self {
+        Self { reason, until: None }
+    }
+}
+
 /// The sources of one attempt.
 pub(super) struct Sources<'a> {
     repairer: &'a SegmentRepairer,
     partition: &'a Partition,
     assigned: PartitionImage,
-    /// The sources that are not asked again.
-    failures: BTreeMap<Source, String>,
+    failures: BTreeMap<Source, Failure>,
     last_good: Option<Source>,
     /// Where the uploaded records ended in this node's metadata, before the attempt read the store.
     remote_end: i64,
@@ -75,9 +87,9 @@ impl<'a> Sources<'a> {
 
     /// Describes a source that failed, and may still have what is missing.
     pub(super) fn failure(&self) -> Option<String> {
-        self.failures.first_key_value().map(|(source, error)| match source {
-            Source::Replica(id) => format!("cannot read the replica on broker {id}: {error}"),
-            Source::Store => format!("cannot read the object store: {error}"),
+        self.failures.first_key_value().map(|(source, Failure { reason, .. })| match source {
+            Source::Replica(id) => format!("cannot read the replica on broker {id}: {reason}"),
+            Source::Store => format!("cannot read the object store: {reason}"),
         })
     }
 
@@ -87,7 +99,7 @@ impl<'a> Sources<'a> {
         peers.retain(|id| *id != self.repairer.node_id);
         peers.sort_by_key(|id| !self.assigned.isr.contains(id));
         let mut sources: Vec<_> = peers.into_iter().map(Source::Replica).chain([Source::Store]).collect();
-        sources.retain(|source| !self.failures.contains_key(source));
+        sources.retain(|source| self.failures.get(source).is_none_or(|failure| failure.until.is_some()));
         sources.sort_by_key(|source| Some(*source) != self.last_good);
         let mut failures = BTreeMap::new();
         let found = self.ask(sources, offset, &mut failures).await;
@@ -98,7 +110,7 @@ impl<'a> Sources<'a> {
         found
     }
 
-    async fn ask(&self, sources: Vec<Source>, offset: i64, failures: &mut BTreeMap<Source, String>) -> Found {
+    async fn ask(&self, sources: Vec<Source>, offset: i64, failures: &mut BTreeMap<Source, Failure>) -> Found {
         let mut unasked = sources.into_iter();
         let mut reads = FuturesUnordered::new();
         let mut deleted_until = offset;
@@ -113,7 +125,10 @@ impl<'a> Sources<'a> {
                 Ok(Found::Copy(copy)) => return Found::Copy(copy),
                 Ok(Found::Deleted { until }) => deleted_until = deleted_until.max(until),
                 Ok(Found::Missing { until }) => missing_until = missing_until.min(until.max(offset + 1)),
-                Err(error) => drop(failures.insert(source, error)),
+                Err(failure) => {
+                    missing_until = missing_until.min(failure.until.unwrap_or(i64::MAX));
+                    failures.insert(source, failure);
+                }
             }
         }
         if deleted_until > offset {
@@ -123,20 +138,20 @@ impl<'a> Sources<'a> {
         }
     }
 
-    pub(super) async fn read(&self, source: Source, offset: i64) -> Result<Found, String> {
+    pub(super) async fn read(&self, source: Source, offset: i64) -> Result<Found, Failure> {
         let Source::Replica(peer) = source else { return self.read_store(offset).await };
         let response = self.repairer.read_replica(peer, self.partition, offset).await?;
         let is_in_sync = self.assigned.isr.contains(&peer);
         if response.log_start_offset > offset {
             let deleted = is_in_sync.then_some(Found::Deleted { until: response.log_start_offset });
-            return deleted.ok_or_else(|| format!("it has deleted offset {offset}, but is not in sync"));
+            return deleted.ok_or_else(|| format!("it has deleted offset {offset}, but is not in sync").into());
         }
         if response.is_uploaded && offset >= self.remote_end {
-            return Err(format!("offset {offset} is in the object store, but not yet in this node's metadata"));
+            return Err(format!("offset {offset} is in the object store, but not yet in this node's metadata").into());
         }
         // Two such replicas must not wait for each other.
         if response.is_mislabeled && self.partition.log().crc_of_mislabeled(offset).is_none() {
-            return Err(format!("it has yet to correct the leader epoch of offset {offset}"));
+            return Err(format!("it has yet to correct the leader epoch of offset {offset}").into());
         }
         // Any other replica may have another history, even a member of the ELR if its disk was just restored.
         let batches = self.accepted(offset, response.batches, if is_in_sync { response.high_watermark } else { 0 })?;
@@ -146,8 +161,14 @@ impl<'a> Sources<'a> {
         Ok(Found::Copy(GoodCopy { source, batches, first_dirty_offset: response.first_dirty_offset }))
     }
 
-    async fn read_store(&self, offset: i64) -> Result<Found, String> {
-        let read = self.partition.read_stored_copy(offset).await.map_err(|error| error.to_string())?;
+    async fn read_store(&self, offset: i64) -> Result<Found, Failure> {
+        let read = match (self.partition.read_stored_copy(offset).await, self.partition.remote()) {
+            (Err(error @ PartitionReadError::Corrupt { .. }), Some(remote)) => {
+                let until = Box::pin(remote.end_of_block(offset)).await.ok().flatten();
+                return Err(Failure { reason: error.to_string(), until });
+            }
+            (read, _) => read.map_err(|error| error.to_string())?,
+        };
         let batches = self.accepted(offset, read, i64::MAX)?;
         let copy = GoodCopy { source: Source::Store, batches, first_dirty_offset: i64::MAX };
         Ok(if copy.batches.is_empty() { Found::Missing { until: i64::MAX } } else { Found::Copy(copy) })

@@ -4,6 +4,10 @@ use rdkafka::producer::{BaseProducer, BaseRecord};
 
 use super::*;
 
+/// Such a record fills a block of an object.
+const RECORD_BYTES: usize = 300 << 10;
+const FIRST_SEGMENT: &str = "t-0/00000000000000000000.log";
+
 fn flip_first_batch(path: &Path) {
     let mut bytes = std::fs::read(path).unwrap();
     bytes[7] ^= 1;
@@ -51,9 +55,8 @@ fn damage_is_repaired_from_the_local_log_or_else_reported() {
     wait_for(0, || files(&store, "replacements").iter().map(replacements).sum());
 }
 
-/// Uploads one object with offsets 0 to 2, each in a block of its own, and corrupts the second block.
-fn corrupt_second_block(node: &mut Node, cli: &Cli, store: &Path, is_local_corrupt: bool) {
-    const RECORD_BYTES: usize = 300 << 10;
+/// Uploads one object with offsets 0 to 2, each in a block of its own, and returns its path.
+fn upload_three_blocks(node: &Node, cli: &Cli, store: &Path) -> PathBuf {
     cli.ok("cluster config set remote.log.check.bytes.per.second=0");
     cli.ok("topic alter t -c local.retention.bytes=-2 -c segment.ms=3600000 -c segment.bytes=1048576");
     let producer: BaseProducer = goatq_integration::client::config(node).create().unwrap();
@@ -62,21 +65,18 @@ fn corrupt_second_block(node: &mut Node, cli: &Cli, store: &Path, is_local_corru
         producer.flush(CLIENT_TIMEOUT).unwrap();
     }
     wait_for(2, || list_offset(node, LATEST_TIERED_TIMESTAMP).0);
-    let mut paths = files(store, "segment");
-    if is_local_corrupt {
-        paths.push(node.data().join("t-0/00000000000000000000.log"));
-    } else {
-        cli.ok("topic alter t -c local.retention.bytes=0");
-        wait_until("the local copy is gone", || Ok((list_offset(node, EARLIEST_LOCAL_TIMESTAMP).0 >= 3).then_some(())))
-            .unwrap();
-    }
-    while_stopped(node, || {
-        for path in paths {
-            let mut bytes = std::fs::read(&path).unwrap();
-            bytes[RECORD_BYTES * 3 / 2] ^= 1;
-            std::fs::write(path, bytes).unwrap();
-        }
-    });
+    files(store, "segment").remove(0)
+}
+
+fn corrupt_second_block(path: &Path) {
+    let mut bytes = std::fs::read(path).unwrap();
+    bytes[RECORD_BYTES * 3 / 2] ^= 1;
+    std::fs::write(path, bytes).unwrap();
+}
+
+fn delete_local_copy(node: &Node, cli: &Cli) {
+    cli.ok("topic alter t -c local.retention.bytes=0");
+    wait_for(true, || list_offset(node, EARLIEST_LOCAL_TIMESTAMP).0 >= 3);
 }
 
 #[track_caller]
@@ -86,22 +86,52 @@ fn assert_offsets(cli: &Cli, expected: &[i64]) {
     assert_eq!(Vec::from_iter(records.lines().map(offset)), expected);
 }
 
+/// The local segment ends early, and the object has only its first and last block.
 #[test]
-fn local_retention_goes_on_after_a_record_of_a_corrupt_object_is_given_up() {
+fn only_a_record_that_is_corrupt_in_both_copies_is_given_up_and_local_retention_goes_on() {
     let (mut node, cli, store) = start();
-    corrupt_second_block(&mut node, &cli, &store, true);
+    let object = upload_three_blocks(&node, &cli, &store);
+    let local = std::fs::File::options().write(true).open(node.data().join(FIRST_SEGMENT)).unwrap();
+    while_stopped(&mut node, || {
+        corrupt_second_block(&object);
+        local.set_len(RECORD_BYTES as u64 * 3 / 2).unwrap();
+    });
     cli.shows("cluster verify t", "skip-lost t:0 --offsets 1-1");
     cli.ok("cluster skip-lost t:0 --offsets 1-1 --yes");
-    cli.ok("topic alter t -c local.retention.bytes=0");
-    wait_for(true, || list_offset(&node, EARLIEST_LOCAL_TIMESTAMP).0 >= 3);
-    assert_offsets(&cli, &[0, 2, 3]);
+    cli.ok("cluster config set remote.log.check.bytes.per.second=1000000000");
+    wait_for(1, || metric(&node, "goatq_remote_repaired_objects_total"));
     assert!(node.log().contains("lacks records that an operator has given up"));
+    while_stopped(&mut node, || ());
+    delete_local_copy(&node, &cli);
+    assert_offsets(&cli, &[0, 2, 3]);
+}
+
+/// The object was missing when the operator gave up offset 2, and returns with another block corrupt.
+#[test]
+fn a_shorter_copy_does_not_replace_an_intact_block() {
+    let (mut node, cli, store) = start();
+    let object = upload_three_blocks(&node, &cli, &store);
+    let away = node.data().join("away");
+    let local = std::fs::File::options().write(true).open(node.data().join(FIRST_SEGMENT)).unwrap();
+    while_stopped(&mut node, || {
+        corrupt_second_block(&object);
+        std::fs::rename(&object, &away).unwrap();
+        local.set_len(RECORD_BYTES as u64 * 5 / 2).unwrap();
+    });
+    cli.shows("cluster verify t", "skip-lost t:0 --offsets 2-2");
+    cli.ok("cluster skip-lost t:0 --offsets 2-2 --yes");
+    std::fs::rename(&away, &object).unwrap();
+    cli.ok("cluster config set remote.log.check.bytes.per.second=1000000000");
+    cli.shows("cluster doctor", "found missing or corrupt objects: t-0 at offset 0 to 2");
+    assert!(object.exists());
 }
 
 #[test]
 fn a_corrupt_block_is_reported_until_it_is_trimmed() {
     let (mut node, cli, store) = start();
-    corrupt_second_block(&mut node, &cli, &store, false);
+    let object = upload_three_blocks(&node, &cli, &store);
+    delete_local_copy(&node, &cli);
+    while_stopped(&mut node, || corrupt_second_block(&object));
     cli.ok("cluster config set remote.log.check.bytes.per.second=1000000000");
     cli.shows("cluster doctor", "wrong checksum for offsets 1 to 1");
     cli.ok("topic trim t --before 2 -y");
