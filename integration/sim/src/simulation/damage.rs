@@ -211,11 +211,12 @@ impl Simulation {
 
     /// Kills all nodes, and damages the ends of one node's logs. It also loses the high watermarks that would reveal it.
     fn lose_log_ends(&mut self) -> Result<(), String> {
-        let Some(Schedule { mut injector, partitions, .. }) = self.damage.take() else { return Ok(()) };
+        let Some(Schedule { mut injector, partitions, damaged, .. }) = self.damage.take() else { return Ok(()) };
         self.inject(Injection { fault: Fault::CrashAll(CrashKind::Kill), duration: Duration::from_millis(100) });
         let machine = self.machine(injector.rng.random_range(1..=MACHINES));
         injector.may_look_torn = true;
-        let mut damaged = Vec::new();
+        // A node that was slow to stop has got its damage after the last wait for repairs.
+        let mut damaged = Vec::from_iter(damaged.into_keys());
         for key in partitions {
             let kinds = [Kind::FlippedBit, Kind::ZeroedBlock, Kind::Truncation, Kind::Deletion];
             let kind = kinds[injector.rng.random_range(0..kinds.len())];
