@@ -155,6 +155,7 @@ struct ReplicaTask {
     partition: Arc<Partition>,
     leader_epoch: i32,
     leads: bool,
+    has_leader: bool,
     stop: CancellationToken,
     /// The jobs whose last run failed.
     failures: Mutex<BTreeMap<Job, String>>,
@@ -227,6 +228,7 @@ impl Tiering {
                 partition,
                 leader_epoch,
                 leads,
+                has_leader: leader >= 0,
                 stop,
                 failures: Mutex::default(),
                 oldest: Mutex::default(),

@@ -126,10 +126,10 @@ impl Tiering {
     }
 
     /// Checks that the store has a segment whose local copy is about to go. The leader reads all of it, so its copy is
-    /// there for a repair. A follower reads the footer, unless it knows of damage.
+    /// there for a repair. A follower reads the footer, unless it knows of damage or has no leader.
     async fn check_before_deletion(&self, task: &ReplicaTask, remote: &RemoteLog, segment: &RemoteEntry) -> Result<()> {
         let key = (task.partition.topic_id(), task.partition.index(), segment.id);
-        let needs_all = task.leads || self.state.damaged.lock().contains_key(&key);
+        let needs_all = task.leads || !task.has_leader || self.state.damaged.lock().contains_key(&key);
         if needs_all || remote.open_one(segment, None).await.is_err() {
             let _permit = self.state.readbacks.acquire().await;
             if !Box::pin(self.check_and_repair(task, remote, segment, Check::Urgent)).await? {

@@ -8,7 +8,7 @@ use super::*;
 const RECORD_BYTES: usize = 300 << 10;
 const FIRST_SEGMENT: &str = "t-0/00000000000000000000.log";
 
-fn flip_first_batch(path: &Path) {
+pub(super) fn flip_first_batch(path: &Path) {
     let mut bytes = std::fs::read(path).unwrap();
     bytes[7] ^= 1;
     std::fs::write(path, bytes).unwrap();

@@ -134,6 +134,26 @@ fn a_follower_uploads_a_lost_object_that_only_it_has() {
 }
 
 #[test]
+fn a_replica_without_a_leader_reads_an_object_before_it_deletes_its_copy() {
+    let store = tempfile::tempdir().unwrap();
+    let (mut cluster, cli, replicas) = start(store.path(), "shared", 2);
+    cli.ok("cluster config set remote.log.check.bytes.per.second=0");
+    cli.ok("topic alter t -c local.retention.bytes=-2");
+    write(leader(&mut cluster), 0..4);
+    wait_for(1, || list_offset(&cluster.nodes[replicas[0] as usize - 1], LATEST_TIERED_TIMESTAMP).0);
+    // The follower leaves the ISR first, so it cannot lead when it returns.
+    for id in [replicas[1], replicas[0]] {
+        assert!(cluster.node(id).terminate().unwrap().success());
+    }
+    super::damage::flip_first_batch(&files(store.path(), "segment")[0]);
+    cluster.node(replicas[1]).restart().unwrap();
+    wait_for(Some(-1), || Some(partition(cluster.any().ok()?, "t", 0).ok()??.leader_id));
+    cli.ok("topic alter t -c local.retention.bytes=0");
+    let follower = &cluster.nodes[replicas[1] as usize - 1];
+    wait_for(true, || follower.log().contains("uploaded a lost or damaged remote object again"));
+}
+
+#[test]
 fn an_added_broker_copies_only_what_the_store_lacks_and_then_serves_all() {
     let store = tempfile::tempdir().unwrap();
     let (mut cluster, cli, replicas) = start(store.path(), "shared", 1);
