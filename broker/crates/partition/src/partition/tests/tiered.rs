@@ -153,10 +153,11 @@ async fn a_corrupt_remote_block_withholds_no_other_block() {
     }));
     let folder = tempfile::tempdir().expect("a directory");
     let remote = Arc::new(upload(folder.path(), batches.concat().into(), 5, Bytes::new()).await);
-    let path = folder.path().join(remote.key(&remote.manifest.entries[0]).to_string());
-    let mut object = std::fs::read(&path).expect("uploaded");
+    let bucket = remote.store.bucket().await.expect("a directory");
+    let key = remote.key(&remote.manifest.entries[0]);
+    let mut object = bucket.get(&key, u64::MAX).await.expect("uploaded").to_vec();
     object[batches[0].len() * 3 - 1] ^= 1;
-    std::fs::write(&path, object).expect("written");
+    bucket.put(&key, object.into()).await.expect("written");
 
     let found = remote.offset_for_timestamp(NOW + 1, Limits::default()).await.expect("an intact block");
     assert_eq!(found.map(|record| record.offset), Some(1));
