@@ -15,11 +15,7 @@ pub mod server;
 mod tests;
 
 pub use compat::paths::{api, config, fetch, net, node, partition, replication, runtime, security, telemetry};
-#[doc(hidden)]
 pub use goatq_admin::backup::simulated::BackupCommand;
-#[doc(hidden)]
 pub use runtime::{clock, purgatory, threads};
-#[doc(hidden)]
 pub use server::{assembly, http};
-#[doc(hidden)]
 pub use telemetry::{health, loggers, metrics};

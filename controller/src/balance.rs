@@ -26,14 +26,12 @@ use bytestring::ByteString;
 
 use crate::image::MetadataImage;
 
-#[doc(hidden)]
 pub mod defaults;
 mod leader_racks;
 pub(crate) mod own_moves;
 pub(crate) mod put_off;
 mod rebalance;
 mod repair;
-#[doc(hidden)]
 pub mod safeguards;
 pub(crate) mod schedule;
 mod settings;
@@ -43,7 +41,6 @@ mod tests;
 
 pub use leader_racks::{LEADER_RACK, LeaderRacks};
 pub use schedule::{BalanceSchedule, DueWork};
-#[doc(hidden)]
 pub use settings::in_maintenance;
 pub use settings::{BalanceMode, BalanceSettings, DRAIN, MAINTENANCE, drained};
 
@@ -299,7 +296,6 @@ pub fn plan(load: &Load, goals: Goals, limits: &Limits) -> Plan {
 }
 
 /// Like [`plan`], for a cluster whose topics may prefer a rack for their leaders.
-#[doc(hidden)]
 pub fn plan_with_racks(load: &Load, leader_racks: &LeaderRacks, goals: Goals, limits: &Limits) -> Plan {
     let mut state = State::new(load, leader_racks, None, limits);
     pursue(&mut state, goals);
@@ -307,7 +303,6 @@ pub fn plan_with_racks(load: &Load, leader_racks: &LeaderRacks, goals: Goals, li
 }
 
 /// Plans only the moves that the safeguards allow. Also returns why further ones are held back.
-#[doc(hidden)]
 pub fn plan_safely(
     load: &Load,
     leader_racks: &LeaderRacks,
@@ -336,9 +331,6 @@ fn pursue(state: &mut State<'_>, goals: Goals) {
 }
 
 // Names of the last release.
-#[doc(hidden)]
 pub use self::BalanceSchedule as Turns;
-#[doc(hidden)]
 pub use self::DueWork as Look;
-#[doc(hidden)]
 pub use self::PlacementStatus as Standing;

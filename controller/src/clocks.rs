@@ -16,7 +16,6 @@ const MAX_NAMED: usize = 16;
 
 /// The result of comparing the nodes' clocks.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum Comparison {
     /// Too few nodes have sent a reading yet.
     Pending,
@@ -33,7 +32,6 @@ pub enum Comparison {
         nodes: Vec<i32>,
     },
     /// Like [`Self::Split`], for nodes that are newer than release 0.3.
-    #[doc(hidden)]
     SplitAfter {
         /// The first of the nodes that were compared.
         nodes: Vec<i32>,

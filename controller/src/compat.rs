@@ -12,7 +12,6 @@ use crate::liveness::{BrokerHeartbeat, BrokerSessions, LostNodes};
 use crate::planted::Planted;
 use crate::raft::network::LeaderCall;
 
-#[doc(hidden)]
 impl BalanceSchedule {
     #[deprecated(note = "use `poll`")]
     pub fn look(&mut self, image: &MetadataImage, settings: &BalanceSettings, now: Duration) -> DueWork {
@@ -28,7 +27,6 @@ impl BalanceSchedule {
     pub const PACE: Duration = Self::ACTIVE_INTERVAL;
 }
 
-#[doc(hidden)]
 impl ReportDirectories {
     #[deprecated(note = "use `differs_from`")]
     pub fn is_news(&self, broker: &BrokerImage) -> bool {
@@ -36,7 +34,6 @@ impl ReportDirectories {
     }
 }
 
-#[doc(hidden)]
 impl ShortReplica {
     #[deprecated(note = "use `restart_state`")]
     pub fn returning(&self) -> RestartState {
@@ -44,7 +41,6 @@ impl ShortReplica {
     }
 }
 
-#[doc(hidden)]
 impl Reassigned {
     #[deprecated(note = "use `cancelled`")]
     pub fn back(partition: &PartitionImage) -> Self {
@@ -52,7 +48,6 @@ impl Reassigned {
     }
 }
 
-#[doc(hidden)]
 impl<'a> Change<'a> {
     #[deprecated(note = "use `offline`")]
     pub fn gone(self, replica: i32, alive: impl Fn(i32) -> bool) -> Self {
@@ -65,7 +60,6 @@ impl<'a> Change<'a> {
     }
 }
 
-#[doc(hidden)]
 impl BrokerHeartbeat {
     #[deprecated(note = "use `directory_changes`")]
     pub fn directories_news(&self, broker: &BrokerImage) -> Option<ReportDirectories> {
@@ -73,7 +67,6 @@ impl BrokerHeartbeat {
     }
 }
 
-#[doc(hidden)]
 impl BrokerSessions {
     #[deprecated(note = "use `record_heartbeat`")]
     pub fn heard(&mut self, id: i32, epoch: i64, applied: i64, now: Duration) {
@@ -91,7 +84,6 @@ impl BrokerSessions {
     }
 }
 
-#[doc(hidden)]
 impl LostNodes {
     #[deprecated(note = "use `record_contact`")]
     pub fn heard(&mut self, id: i32) {
@@ -104,7 +96,6 @@ impl LostNodes {
     }
 }
 
-#[doc(hidden)]
 impl Planted {
     #[deprecated(note = "use `truncates_to_high_watermark`")]
     pub fn cuts_to_high_watermark(self) -> bool {
@@ -117,7 +108,6 @@ impl Planted {
     }
 }
 
-#[doc(hidden)]
 impl LeaderCall {
     #[deprecated(note = "use `is_heartbeat`")]
     pub fn is_of_life(&self) -> bool {

@@ -14,7 +14,6 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-#[doc(hidden)]
 pub use self::subjects::unreadable_annotations;
 use crate::{
     balance::{LEADER_RACK, drained, in_maintenance},
@@ -38,7 +37,6 @@ pub mod directories;
 pub mod elect_leaders;
 pub mod features;
 pub(crate) mod fencing;
-#[doc(hidden)]
 pub mod log_starts;
 pub mod losses;
 pub(crate) mod maintenance;
@@ -48,13 +46,10 @@ pub mod partitions;
 pub mod producer_ids;
 pub mod reassign;
 pub mod remote;
-#[doc(hidden)]
 pub mod settings;
 pub mod sqs;
 pub(crate) mod subjects;
-#[doc(hidden)]
 pub mod successors;
-#[doc(hidden)]
 pub mod syncs;
 pub mod tokens;
 pub mod topics;
@@ -82,7 +77,6 @@ pub trait Command: Clone + Send + 'static {
     type Response: Send + 'static;
 
     /// Whether the cluster needs the command to stay available. It then overtakes the commands of clients.
-    #[doc(hidden)]
     const IS_URGENT: bool = false;
 
     /// Decides the command. Never fails: errors are part of the response.
@@ -240,7 +234,6 @@ pub trait ConfigValidator: Send + Sync + fmt::Debug {
     }
 
     /// Returns how much metadata clients may create.
-    #[doc(hidden)]
     fn capacity(&self) -> Capacity {
         Capacity::UNLIMITED
     }

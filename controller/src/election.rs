@@ -419,7 +419,5 @@ impl<'a> Change<'a> {
 mod tests;
 
 // Names of the last release.
-#[doc(hidden)]
 pub use self::ElectionType as Wanted;
-#[doc(hidden)]
 pub use self::RestartState as Returning;

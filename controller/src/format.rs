@@ -21,9 +21,7 @@ pub const ANNOTATIONS_LEVEL: i16 = Gate::Annotations.level();
 macro_rules! gates {
     ($($(#[$doc:meta])* $name:ident = $level:literal,)*) => {
         /// Something that nodes may do only from a format level on.
-        #[doc(hidden)]
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-        #[non_exhaustive]
         pub enum Gate {
             $($(#[$doc])* $name,)*
         }

@@ -27,7 +27,6 @@ mod topics;
 pub use acls::{Acl, AclOperation, AclsImage, PatternType, ResourceType};
 pub use annotations::AnnotationsImage;
 pub use brokers::{BrokerImage, BrokersImage, Endpoint, SecurityProtocol};
-#[doc(hidden)]
 pub use configs::is_paired_credential;
 pub use configs::{ConfigKind, ConfigResource, ConfigsImage};
 pub use deletions::DeletionsImage;

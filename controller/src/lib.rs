@@ -16,15 +16,12 @@
 //! openraft's generics compile once, in this crate.
 
 mod addresses;
-#[doc(hidden)]
 pub mod backoff;
 pub mod balance;
-#[doc(hidden)]
 pub mod capacity;
 pub mod clocks;
 mod compat;
 pub mod decide;
-#[doc(hidden)]
 pub mod durability;
 pub mod election;
 pub mod entropy;
@@ -42,7 +39,6 @@ pub mod recovery;
 pub mod replay;
 pub mod service;
 mod silence;
-#[doc(hidden)]
 pub mod stall;
 mod stops;
 pub mod topic_name;

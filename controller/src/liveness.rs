@@ -281,5 +281,4 @@ impl LostNodes {
 }
 
 // Names of the last release.
-#[doc(hidden)]
 pub use self::HeartbeatOutcome as HeartbeatAnswer;

@@ -80,7 +80,6 @@ pub enum Planted {
 
 impl Planted {
     /// Whether a drain reports no lagging follower.
-    #[doc(hidden)]
     pub fn hides_lagging_followers(self) -> bool {
         #[cfg(feature = "planted")]
         return self == Self::HandoverToLaggingFollower;
@@ -89,7 +88,6 @@ impl Planted {
     }
 
     /// Whether one sync counts as a majority.
-    #[doc(hidden)]
     pub fn commits_on_one_sync(self) -> bool {
         #[cfg(feature = "planted")]
         return self == Self::OneSyncCommits;
@@ -98,7 +96,6 @@ impl Planted {
     }
 
     /// Whether a crashed replica leads without comparing its log.
-    #[doc(hidden)]
     pub fn skips_comparison(self) -> bool {
         #[cfg(feature = "planted")]
         return self == Self::LeadWithoutComparison;
@@ -107,7 +104,6 @@ impl Planted {
     }
 
     /// Whether a replica's log end counts before it has applied the epoch without a leader.
-    #[doc(hidden)]
     pub fn compares_without_fence(self) -> bool {
         #[cfg(feature = "planted")]
         return self == Self::UnfencedComparison;
@@ -116,7 +112,6 @@ impl Planted {
     }
 
     /// Whether a clean restart removes a crash mark.
-    #[doc(hidden)]
     pub fn clears_crash_mark_on_restart(self) -> bool {
         #[cfg(feature = "planted")]
         return self == Self::RestartClearsCrashMark;
@@ -125,7 +120,6 @@ impl Planted {
     }
 
     /// Whether a read misses that retention deletes its segment.
-    #[doc(hidden)]
     pub fn overlooks_retention(self) -> bool {
         #[cfg(feature = "planted")]
         return self == Self::AbortsAfterRetention;
@@ -134,7 +128,6 @@ impl Planted {
     }
 
     /// Whether a read of a log that has moved returns a gap.
-    #[doc(hidden)]
     pub fn reads_gap_after_move(self) -> bool {
         #[cfg(feature = "planted")]
         return self == Self::EmptyReadAfterMove;
@@ -143,7 +136,6 @@ impl Planted {
     }
 
     /// Whether a coordinator parses each buffer of a read on its own.
-    #[doc(hidden)]
     pub fn parses_split_batches(self) -> bool {
         #[cfg(feature = "planted")]
         return self == Self::SplitCoordinatorBatch;
@@ -152,7 +144,6 @@ impl Planted {
     }
 
     /// Whether a leader refuses the appends that it has no room to stage.
-    #[doc(hidden)]
     pub fn refuses_when_behind(self) -> bool {
         #[cfg(feature = "planted")]
         return self == Self::RefusalWhenBehind;
@@ -161,7 +152,6 @@ impl Planted {
     }
 
     /// Whether a repair drops the intact batches that it cannot place.
-    #[doc(hidden)]
     pub fn cuts_overlapping_segments(self) -> bool {
         #[cfg(feature = "planted")]
         return self == Self::CutOverlappingSegment;
@@ -170,7 +160,6 @@ impl Planted {
     }
 
     /// Whether a replica takes missing oldest segments for deleted.
-    #[doc(hidden)]
     pub fn skips_missing_head(self) -> bool {
         #[cfg(feature = "planted")]
         return self == Self::SpreadingLogStart;
@@ -179,7 +168,6 @@ impl Planted {
     }
 
     /// Whether followers have no response memory of their own.
-    #[doc(hidden)]
     pub fn shares_follower_budget(self) -> bool {
         #[cfg(feature = "planted")]
         return self == Self::SharedFollowerBudget;

@@ -136,7 +136,6 @@ impl Survivor {
     }
 
     /// Names the damaged files, if they have cost the survivor the end of its log.
-    #[doc(hidden)]
     pub fn damage(&self) -> Option<&str> {
         self.missing.as_ref().filter(|missing| missing.entries_up_to.is_some()).map(|missing| &*missing.cause)
     }

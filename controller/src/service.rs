@@ -158,7 +158,6 @@ pub struct LocalNode {
 }
 
 /// A [`LocalNode`] with both roles. The released struct cannot grow.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
 pub struct HostNode {
     /// Whether `process.roles` includes `broker`. If not, the active controller fences the broker with its own id.
@@ -451,7 +450,6 @@ impl Controller {
     }
 
     /// As [`Controller::start_on_node`], which assumes that a broker with this node's id runs in this process.
-    #[doc(hidden)]
     pub async fn start_on_host(
         config: ClusterConfig,
         host: HostNode,

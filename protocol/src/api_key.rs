@@ -126,7 +126,6 @@ macro_rules! api_keys {
         }
         api_enum! {
             /// Every [`ApiKey`], and the APIs that Kafka has added since 4.4.
-            #[non_exhaustive]
             KafkaApi { $($released)* $($added)* }
         }
     };

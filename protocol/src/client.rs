@@ -12,7 +12,6 @@ use crate::wire::{DecodeError, EncodeError, Request, Response};
 
 /// An invalid response. The client must close the connection.
 #[derive(Debug, Error)]
-#[non_exhaustive]
 pub enum ResponseError {
     /// The length prefix is negative or above the client's limit.
     #[error("invalid response length {length}; the limit is {max} bytes")]

@@ -83,7 +83,6 @@ macro_rules! error_codes {
         }
         error_enum! {
             /// Every [`ErrorCode`], and the codes that Kafka has added since 4.4.
-            #[non_exhaustive]
             KafkaError { $($released)* $($added)* }
         }
     };

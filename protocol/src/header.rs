@@ -56,7 +56,6 @@ impl RequestHeader {
 }
 
 /// A [`RequestHeader`] of any API, also of one that Kafka has added since 4.4.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Header {
     pub api: KafkaApi,

@@ -14,17 +14,13 @@ pub mod message;
 pub mod properties;
 pub mod record;
 pub mod text;
-#[doc(hidden)]
 pub mod typed;
 mod uuid;
 pub mod wire;
 
-#[doc(hidden)]
 pub use api_key::KafkaApi;
 pub use api_key::{ApiKey, ListenerScope};
 pub use error_code::ErrorCode;
-#[doc(hidden)]
 pub use error_code::KafkaError;
-#[doc(hidden)]
 pub use uuid::PartitionId;
 pub use uuid::{ParseUuidError, Uuid};

@@ -11,7 +11,6 @@ const BLANKS: [char; 3] = [' ', '\t', '\u{c}'];
 
 /// One entry of a properties file.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Property {
     /// The line on which the entry starts, counted from 1.
     pub line: usize,

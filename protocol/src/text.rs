@@ -6,7 +6,6 @@ use std::fmt;
 
 /// A Unicode encoding.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Encoding {
     /// UTF-8.
     Utf8,

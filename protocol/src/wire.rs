@@ -113,7 +113,6 @@ pub trait Request: Versioned {
     /// The request's API key.
     const KEY: ApiKey;
     /// The API on the wire. It differs from [`Self::KEY`] only for an API that Kafka has added since 4.4.
-    #[doc(hidden)]
     const API: KafkaApi = KafkaApi::of(Self::KEY);
 }
 
@@ -122,7 +121,6 @@ pub trait Response: Versioned {
     /// The response's API key.
     const KEY: ApiKey;
     /// The API on the wire. It differs from [`Self::KEY`] only for an API that Kafka has added since 4.4.
-    #[doc(hidden)]
     const API: KafkaApi = KafkaApi::of(Self::KEY);
 
     /// Raises `throttle_time_ms` to at least this value, if the response has that field.

@@ -22,7 +22,6 @@ use crate::log_dir::{LogDir, LogRequest, OpenLogError};
 pub use crate::commit::group_commit;
 pub use crate::commit::journal;
 
-#[doc(hidden)]
 impl GroupCommit {
     #[deprecated(note = "use `write_deferred`")]
     pub async fn write_late(&self) -> usize {
@@ -35,7 +34,6 @@ impl GroupCommit {
     }
 }
 
-#[doc(hidden)]
 impl Reserve {
     #[deprecated(note = "use `leaves_space`")]
     pub fn room(&self, space: Space, had_space: bool) -> bool {
@@ -43,7 +41,6 @@ impl Reserve {
     }
 }
 
-#[doc(hidden)]
 impl DirHealth {
     #[deprecated(note = "use `fail_until_restart`")]
     pub fn give_up(&self, reason: &str) {
@@ -61,7 +58,6 @@ impl DirHealth {
     }
 }
 
-#[doc(hidden)]
 impl AlignedBuffer {
     #[deprecated(note = "use `capacity`")]
     pub fn room(&self) -> usize {
@@ -69,7 +65,6 @@ impl AlignedBuffer {
     }
 }
 
-#[doc(hidden)]
 impl SimDisk {
     #[deprecated(note = "use `clear_faults`")]
     pub fn heal(&self) {
@@ -92,7 +87,6 @@ impl SimDisk {
     }
 }
 
-#[doc(hidden)]
 impl Log {
     #[deprecated(note = "use `has_write_in_flight`")]
     pub fn is_written_late(&self) -> bool {
@@ -110,7 +104,6 @@ impl Log {
     }
 }
 
-#[doc(hidden)]
 impl LogDir {
     #[deprecated(note = "use `incarnations`")]
     pub fn lives(&self) -> &[Uuid] {
@@ -139,7 +132,6 @@ impl LogDir {
     }
 }
 
-#[doc(hidden)]
 impl LogDirError {
     #[deprecated(note = "use `is_transient`")]
     pub fn may_pass(&self) -> bool {
@@ -147,7 +139,6 @@ impl LogDirError {
     }
 }
 
-#[doc(hidden)]
 impl OpenLogError {
     #[deprecated(note = "use `is_transient`")]
     pub fn may_pass(&self) -> bool {

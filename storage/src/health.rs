@@ -21,7 +21,6 @@ mod stall;
 #[cfg(test)]
 mod tests;
 
-#[doc(hidden)]
 pub use staged::StagedBytes;
 use staged::StagedTotal;
 pub use stall::{DiskWork, Stall};

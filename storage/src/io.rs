@@ -53,16 +53,12 @@ pub(crate) mod waits;
 /// It owns all its buffers.
 pub type IoFuture<T> = Pin<Box<dyn Future<Output = io::Result<T>> + Send + 'static>>;
 
-#[doc(hidden)]
 pub use blocks::Blocks;
 pub(crate) use buffers::BufferPool;
 pub use direct::{AlignedBuffer, DirectFile, DirectMode};
-#[doc(hidden)]
 pub use reservation::Reservation;
-#[doc(hidden)]
 pub use scheduler::IoClass;
 pub use syscall::give_huge_pages_on_request;
-#[doc(hidden)]
 pub use waits::{BriefGuard, BriefMutex, NoDiskWaits};
 
 /// The access and creation mode for [`Disk::open`].
@@ -110,13 +106,11 @@ pub trait Disk: Send + Sync + fmt::Debug {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>>;
 
     /// Reads the clock of [`DiskFile::modified_ms`], if the disk has one. The node's own clock may differ from it.
-    #[doc(hidden)]
     fn now_ms(&self) -> Option<i64> {
         None
     }
 
     /// Takes all permissions on a file or directory from other users, if the disk has permissions. New files have none.
-    #[doc(hidden)]
     fn make_private(&self, _path: &Path) -> io::Result<()> {
         Ok(())
     }
@@ -141,7 +135,6 @@ pub trait Disk: Send + Sync + fmt::Debug {
     fn move_file(&self, from: &Path, to: &Path) -> io::Result<()>;
 
     /// Returns whether a file may be open elsewhere. Real disks cannot rule that out. Kept for existing callers.
-    #[doc(hidden)]
     fn is_held(&self, path: &Path) -> io::Result<bool> {
         self.open(path, OpenMode::Read).map(|_| true)
     }
@@ -178,7 +171,6 @@ pub trait Disk: Send + Sync + fmt::Debug {
     }
 
     /// Returns whether operations in flight can complete while the calling thread blocks. In a simulation they cannot.
-    #[doc(hidden)]
     fn completes_in_background(&self) -> bool {
         true
     }
@@ -222,13 +214,11 @@ pub trait DiskFile: Send + Sync + fmt::Debug {
     }
 
     /// Like [`DiskFile::is_cached`], but takes a sample where the system cannot tell.
-    #[doc(hidden)]
     fn seems_cached(&self, offset: u64, len: u64) -> bool {
         self.is_cached(offset, len)
     }
 
     /// Returns false if a range is known to have no dirty pages.
-    #[doc(hidden)]
     fn may_be_dirty(&self, _offset: u64, _len: u64) -> bool {
         true
     }
@@ -274,7 +264,6 @@ pub trait DiskFile: Send + Sync + fmt::Debug {
     fn preallocate(&self, len: u64) -> io::Result<()>;
 
     /// Like [`Self::preallocate`], for a file that already has its space below `part`.
-    #[doc(hidden)]
     fn preallocate_part(&self, part: std::ops::Range<u64>) -> io::Result<()> {
         self.preallocate(part.end)
     }
@@ -454,5 +443,4 @@ fn temp_path_for(path: &Path) -> io::Result<(&Path, std::path::PathBuf)> {
 }
 
 // Names of the last release.
-#[doc(hidden)]
 pub use self::is_resource_exhausted as is_refusal;

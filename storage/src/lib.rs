@@ -25,7 +25,5 @@ pub mod timed_mutex;
 pub mod transaction;
 mod types;
 
-#[doc(hidden)]
 pub use compat::*;
-#[doc(hidden)]
 pub use producer::{account as producer_account, retained as retained_batches};

@@ -46,11 +46,9 @@ pub use crate::types::{
 };
 pub use cleanup::thin::Thinning;
 pub(crate) use damage::aside::awaits_operator;
-#[doc(hidden)]
 pub use damage::{DamageCounts, reports::LossKind, reports::LossReport, verify::Verified};
 pub use read::range::FileRange;
 pub use read::slice::{Located, LogSlice};
-#[doc(hidden)]
 pub use read::{
     batches::{BatchSpan, Batches},
     slice::LocatedBatches,
@@ -304,7 +302,6 @@ impl Log {
     }
 
     /// Like [`Self::read`] with `min_one_batch`. Kept for existing callers.
-    #[doc(hidden)]
     pub fn read_in_background(
         self: &Arc<Self>,
         offset: i64,
@@ -350,13 +347,11 @@ impl Log {
     }
 
     /// Returns the state of the producers with an open transaction.
-    #[doc(hidden)]
     pub fn open_transactions(&self) -> Vec<ProducerInfo> {
         self.state.lock().producers.describe_open()
     }
 
     /// Returns what the log shares with the others of its directory.
-    #[doc(hidden)]
     pub fn resources(&self) -> &LogResources {
         &self.resources
     }
@@ -367,13 +362,11 @@ impl Log {
     }
 
     /// Returns the base offset of a producer's last batch in its current epoch.
-    #[doc(hidden)]
     pub fn last_batch_offset(&self, producer_id: i64) -> Option<i64> {
         self.state.lock().producers.last_batch_offset(producer_id)
     }
 
     /// Returns a copy of the batches by which the log recognizes a producer's retries.
-    #[doc(hidden)]
     pub fn retained_batches(&self, producer_id: i64) -> Option<RetainedBatches> {
         self.state.lock().producers.retained_batches(producer_id)
     }
@@ -418,7 +411,6 @@ impl Log {
     }
 
     /// Returns the end of the records that survive a power failure, whatever durability they were written with.
-    #[doc(hidden)]
     pub fn synced_end(&self) -> i64 {
         self.state.lock().synced
     }
@@ -495,7 +487,5 @@ impl Drop for Log {
 }
 
 // Names of the last release.
-#[doc(hidden)]
 pub use self::CompactionPause as Uncompacted;
-#[doc(hidden)]
 pub use self::SegmentRepair as Healing;

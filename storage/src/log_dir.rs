@@ -199,7 +199,6 @@ impl LogDir {
     }
 
     /// Like [`LogDir::check`], but also accepts a directory that this node is running on.
-    #[doc(hidden)]
     pub fn check_for_restart(
         disk: &dyn Disk,
         path: &Path,
@@ -223,7 +222,6 @@ impl LogDir {
     }
 
     /// Like [`LogDir::open`]. `options` replace the configured number of journal slots.
-    #[doc(hidden)]
     pub fn open_with(
         disk: Arc<dyn Disk>,
         path: &Path,
@@ -366,7 +364,6 @@ impl LogDir {
     }
 
     /// Runs the part of [`LogDir::run`] that may wait for memory, until the commits end.
-    #[doc(hidden)]
     pub fn run_cache(&self) -> impl Future<Output = ()> + use<> {
         let resources = self.resources.clone();
         self.commit.until_stopped(async move {
@@ -375,19 +372,16 @@ impl LogDir {
     }
 
     /// Runs the I/O scheduler until the commits end. `clock` is monotonic. Call it once.
-    #[doc(hidden)]
     pub fn run_scheduler(&self, clock: Box<dyn Fn() -> Duration + Send + Sync>) -> impl Future<Output = ()> + use<> {
         self.commit.until_stopped(self.health.scheduler().run(clock))
     }
 
     /// Returns the bytes of bulk I/O that may be in flight now.
-    #[doc(hidden)]
     pub fn bulk_io_limit(&self) -> u64 {
         self.health.scheduler().bulk_limit()
     }
 
     /// Returns the number of bulk operations that wait for the I/O scheduler.
-    #[doc(hidden)]
     pub fn waiting_io(&self) -> u64 {
         self.health.scheduler().waiting_bulk() as u64
     }
@@ -508,8 +502,6 @@ fn find_partitions(
     found
 }
 
-#[doc(hidden)]
 pub use crate::health;
 
-#[doc(hidden)]
 pub use crate::layout::partition_metadata;

@@ -26,7 +26,6 @@ pub struct TxnEnd {
 impl TxnEnd {
     /// Whether records with the marker's own epoch belong to the next transaction. The highest epoch cannot be bumped,
     /// so a marker with it always ends what is open.
-    #[doc(hidden)]
     pub fn has_bumped_epoch(&self) -> bool {
         self.has_later_epoch && self.producer.epoch < i16::MAX
     }

@@ -29,7 +29,6 @@ pub struct AppendOptions {
 }
 
 /// An [`Origin`] with the cases that the released type cannot gain.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AppendSource {
     Client,
@@ -46,7 +45,6 @@ impl AppendSource {
 }
 
 /// [`AppendOptions`] with an [`AppendSource`].
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
 pub struct WriteOptions {
     pub leader_epoch: i32,
@@ -123,20 +121,17 @@ pub trait Checkpoints: Send + Sync + std::fmt::Debug {
 
     /// Saves the log start offset, so that the next startup can tell deleted segments from missing ones. Durable on
     /// return.
-    #[doc(hidden)]
     fn save_log_start(&self, _log: &str, _offset: i64) -> std::io::Result<()> {
         Ok(())
     }
 
     /// Caps the checkpointed first dirty offset, so that the records stored from there on do not count as compacted
     /// after a crash. Durable on return.
-    #[doc(hidden)]
     fn lower_first_dirty(&self, _log: &str, _offset: i64) -> std::io::Result<()> {
         Ok(())
     }
 
     /// Saves the recovery point, so that crash recovery does not truncate the log at known damage. Durable on return.
-    #[doc(hidden)]
     fn save_recovery_point(&self, _log: &str, _offset: i64) -> std::io::Result<()> {
         Ok(())
     }

@@ -278,11 +278,8 @@ impl DelayHistory {
 }
 
 // Names of the last release.
-#[doc(hidden)]
 pub use self::BatchingDelays as Rests;
-#[doc(hidden)]
 pub use self::FlowSnapshot as Done;
-#[doc(hidden)]
 impl Flow {
     pub fn took(&self, bytes: usize, pipelined: bool) {
         self.record_request(bytes, pipelined)

@@ -97,11 +97,8 @@ pub mod fetch {
     }
 
     pub mod session {
-        #[doc(hidden)]
         pub use goatq_partition::fetch::session::FetchContext as Begun;
-        #[doc(hidden)]
         pub use goatq_partition::fetch::session::ReadSummary as Told;
-        #[doc(hidden)]
         pub use goatq_partition::fetch::session::SessionPartition as Asked;
         pub use goatq_partition::fetch::session::{
             FINAL_EPOCH, FetchContext, Finished, INITIAL_EPOCH, Kind, NO_SESSION, PartitionKey, Position, ReadSummary,
@@ -112,11 +109,8 @@ pub mod fetch {
 }
 
 pub mod net {
-    #[doc(hidden)]
     pub use super::runtime::budget;
-    #[doc(hidden)]
     pub use goatq_net::DisconnectGuard as Keepsake;
-    #[doc(hidden)]
     pub use goatq_net::ListenerSecurity as Entrance;
     pub use goatq_net::{
         BindError, BoundListeners, Chunk, CloseReason, ConnectionConfig, ConnectionInfo, DeadlineConfig,
@@ -142,9 +136,7 @@ pub mod net {
     }
 
     pub mod info {
-        #[doc(hidden)]
         pub use goatq_net::info::DisconnectGuard as Keepsake;
-        #[doc(hidden)]
         pub use goatq_net::info::ThrottleTime as Rest;
         pub use goatq_net::info::{ConnectionInfo, DisconnectGuard, ThrottleTime};
     }
@@ -156,7 +148,6 @@ pub mod net {
     pub mod outbox {}
 
     pub mod server {
-        #[doc(hidden)]
         pub use goatq_net::server::ListenerSecurity as Entrance;
         pub use goatq_net::server::{BindError, BoundListeners, ListenerSecurity, NetConfig, Server};
     }
@@ -170,7 +161,6 @@ pub mod net {
     }
 
     pub mod transport {
-        #[doc(hidden)]
         pub use goatq_net::transport::NetworkListener as Door;
         pub use goatq_net::transport::{
             Incoming, Listener, Network, NetworkListener, Pipe, ReadSide, SocketConfig, Stream, Transport, WriteSide,
@@ -188,7 +178,6 @@ pub mod partition {
         LeaderError, LeaderRecords, Partition, PartitionContext, PartitionName, PartitionProposal, PartitionRead,
         PartitionReadError, PartitionRegistry, ReplicaAppendError, TopicPartitions,
     };
-    #[doc(hidden)]
     pub use goatq_storage::transaction::VerificationGuard as Admission;
     pub use goatq_storage::transaction::{ProducerEpoch, TxnEnd, TxnWriter, VerificationGuard};
 
@@ -197,7 +186,6 @@ pub mod partition {
     }
 
     pub mod validate {
-        #[doc(hidden)]
         pub use goatq_partition::validate::ValidationMode as Pace;
         pub use goatq_partition::validate::{Accepted, Refusal, RefusalKind, ValidationMode, single_batch, validate};
     }
@@ -206,7 +194,6 @@ pub mod partition {
 pub mod replication {
 
     pub mod follower {
-        #[doc(hidden)]
         pub use goatq_partition::replication::follower::FetchRejection as Objection;
         pub use goatq_partition::replication::follower::{
             BatchSpan, FetchPosition, FetchRejection, Follower, Halt, Progress, ReplicaLog, Step,
@@ -214,9 +201,7 @@ pub mod replication {
     }
 
     pub mod leader {
-        #[doc(hidden)]
         pub use goatq_partition::replication::leader::BrokerStatus as Standing;
-        #[doc(hidden)]
         pub use goatq_partition::replication::leader::IsrResponse as IsrAnswer;
         pub use goatq_partition::replication::leader::{
             BrokerStatus, Effects, FollowerFetch, FollowerRefusal, FollowerState, IsrProposal, IsrResponse, Leader,
@@ -225,9 +210,7 @@ pub mod replication {
     }
 
     pub mod returning {
-        #[doc(hidden)]
         pub use goatq_partition::replication::returning::MissingRecords as Lack;
-        #[doc(hidden)]
         pub use goatq_partition::replication::returning::missing_records as lack;
         pub use goatq_partition::replication::returning::{MissingRecords, Opened, missing_records};
     }
@@ -248,13 +231,11 @@ pub mod runtime {
     }
 
     pub mod purgatory {
-        #[doc(hidden)]
         pub use goatq_runtime::purgatory::Watcher as Place;
         pub use goatq_runtime::purgatory::{OffsetGate, Purgatory, Signal, Watch, Watched, Watcher};
     }
 
     pub mod threads {
-        #[doc(hidden)]
         #[allow(deprecated, reason = "their released paths")]
         pub use crate::compat::{balance, pace};
 

@@ -108,7 +108,6 @@ impl RunningNode {
     ///
     /// # Errors
     /// See [`Self::start`].
-    #[doc(hidden)]
     pub async fn start_with_store(
         options: NodeOptions,
         store: Arc<dyn object_store::ObjectStore>,

@@ -10,11 +10,9 @@ use super::{Load, Reason, ReplicaChange, state::State};
 use crate::image::{ConfigKind, ConfigsImage};
 
 /// The topic config key that names the rack.
-#[doc(hidden)]
 pub const LEADER_RACK: &str = "preferred.leader.rack";
 
 /// The preferred rack of each topic that has one.
-#[doc(hidden)]
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct LeaderRacks(BTreeMap<String, String>);
 

@@ -8,7 +8,6 @@ use crate::image::{ConfigResource, ConfigsImage};
 pub const DRAIN: &str = "balancer.drain";
 
 /// The dynamic cluster-wide config key that lists the ids of brokers in maintenance.
-#[doc(hidden)]
 pub const MAINTENANCE: &str = "balancer.maintenance";
 
 /// What the balancer does automatically.
@@ -98,7 +97,6 @@ pub fn drained(configs: &ConfigsImage) -> BTreeSet<i32> {
 
 /// Returns the brokers that lead only where no other replica can, and that keep their replicas however long they are
 /// down.
-#[doc(hidden)]
 pub fn in_maintenance(configs: &ConfigsImage) -> BTreeSet<i32> {
     broker_ids(configs, MAINTENANCE)
 }

@@ -66,7 +66,6 @@ pub enum NamePattern {
 
 impl AclFilter {
     /// Iterates over the matching ACLs. A filter with a resource type and an exact name reads no other resource's.
-    #[doc(hidden)]
     pub fn find<'a>(&self, acls: &'a AclsImage) -> impl Iterator<Item = &'a Acl> {
         let name = self.resource_name.as_ref().filter(|_| self.pattern != NamePattern::Match);
         let locate = move |acl: &Acl| match (self.resource_type, name) {

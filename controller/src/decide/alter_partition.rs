@@ -161,7 +161,6 @@ pub fn check_isr(
 }
 
 /// Like [`check_isr`], for a partition that may have marks.
-#[doc(hidden)]
 pub fn check_marked_isr(
     partition: &PartitionImage,
     marks: &Marks,

@@ -13,7 +13,6 @@ const MAX_LOCATION_CHARS: usize = 200;
 
 /// The state of a series: the backups that extend each other in one location.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct BackupSeries {
     /// The location as the operator named it.
     pub location: String,

@@ -375,5 +375,4 @@ pub(super) fn changes_on(
 }
 
 // Names of the last release.
-#[doc(hidden)]
 pub use self::IncarnationHistory as EarlierLives;

@@ -187,7 +187,6 @@ impl ConfigCommand for IncrementalAlterConfigs {
 
 /// Returns a change that names a SCRAM credential and leaves it as the controller finds it. Setting the value again
 /// could undo a concurrent change.
-#[doc(hidden)]
 pub fn keep_credential(mechanism: &str) -> ConfigChange {
     ConfigChange { key: mechanism.into(), operation: ConfigOperation::Append, value: None }
 }

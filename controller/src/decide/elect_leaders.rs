@@ -85,7 +85,6 @@ impl Command for ElectLeaders {
 }
 
 /// Like [`ElectLeaders`], for a caller that has compared the logs.
-#[doc(hidden)]
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct ElectLongest {
     pub request: ElectLeaders,

@@ -5,7 +5,6 @@
 
 mod acls;
 mod gaps;
-#[doc(hidden)]
 pub mod reversal;
 mod settings;
 
@@ -37,7 +36,6 @@ const MAX_SOURCE_EPOCH: i32 = 1 << 30;
 
 /// Why a mirror was not changed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum MirrorChangeError {
     /// The cluster's format level has no mirrors.
     #[error("Mirrors need format level 2. Run `goatq cluster upgrade`.")]
@@ -71,7 +69,6 @@ pub enum MirrorChangeError {
     NeedsAnnotations,
     /// The cluster's format level has no reversed mirrors.
     #[error("Reversing a mirror needs format level {level}. Run `goatq cluster upgrade`.", level = Gate::MirrorReversal.level())]
-    #[doc(hidden)]
     NeedsReversal,
 }
 
@@ -137,7 +134,6 @@ pub struct ChangeMirror {
 
 /// A change to a mirror.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum MirrorChange {
     /// Creates read-only topics, each with its id in the source.
     AddTopics(Vec<(NewTopic, Uuid)>),
@@ -175,7 +171,6 @@ pub enum MirrorChange {
         settings: Vec<SettingChange>,
     },
     /// Makes a writable topic read-only in new leader epochs, so that the mirror continues its logs.
-    #[doc(hidden)]
     Adopt {
         /// The local topic.
         topic_id: Uuid,
@@ -183,13 +178,10 @@ pub enum MirrorChange {
         source_topic_id: Uuid,
     },
     /// As [`MirrorChange::Promote`], and records what a reversal needs. Needs format level 4.
-    #[doc(hidden)]
     PromoteReversibly { topics: Vec<(Uuid, Vec<i32>)>, whole: bool, circumstances: reversal::Circumstances },
     /// As [`MirrorChange::Adopt`], and gives up the records that the source lacks. Needs format level 4.
-    #[doc(hidden)]
     Reclaim(Vec<reversal::Reclaimed>),
     /// Lets the mirror delete these ACLs, as if it had copied them.
-    #[doc(hidden)]
     TakeOverAcls(Vec<Acl>),
 }
 

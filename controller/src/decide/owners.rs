@@ -21,7 +21,6 @@ pub const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
 
 /// Either kind of config change.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum ConfigUpdate {
     /// Replaces whole configs.
     Replace(AlterConfigs),

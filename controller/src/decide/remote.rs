@@ -26,7 +26,6 @@ const MAX_ENTRIES: usize = 1024;
 
 /// Why a manifest was not changed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum RemoteLogError {
     /// The leader epoch has ended, or the partition does not exist.
     #[error("the broker no longer leads the partition")]
@@ -168,7 +167,6 @@ impl SwapStoreAnnotation {
 
 /// The result of [`SwapStoreAnnotation`].
 #[derive(Debug, Clone, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Swapped {
     /// The value after the command.
     pub value: Option<String>,

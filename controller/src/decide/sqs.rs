@@ -14,7 +14,6 @@ pub const MAX_KEYS: usize = 10_000;
 
 /// A kind of value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum SqsSubject {
     /// Access keys, by their ids.
     AccessKeys,
@@ -23,7 +22,6 @@ pub enum SqsSubject {
     /// The latest move tasks, by the id of their source's topic.
     MoveTasks,
     /// The id of the mirror that has copied each access key. Needs format level 4.
-    #[doc(hidden)]
     CopiedKeys,
 }
 
@@ -48,7 +46,6 @@ impl SqsSubject {
     }
 
     /// Returns `SUBJECT/KEY` for each value that is not the JSON of a `T`.
-    #[doc(hidden)]
     pub fn unreadable<T: DeserializeOwned>(self, image: &MetadataImage) -> Vec<String> {
         image.annotations().unreadable::<T>(self.row().name)
     }
@@ -56,7 +53,6 @@ impl SqsSubject {
 
 /// Why a value stays as it is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum SwapError {
     /// The stored value is not the expected one.
     #[error("Another request has changed it meanwhile; try again.")]

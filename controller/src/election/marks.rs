@@ -15,7 +15,6 @@ fn lower(numbers: &mut BTreeMap<i32, usize>, replica: i32, syncs: usize) {
     *known = syncs.min(*known);
 }
 
-#[doc(hidden)]
 impl Change<'_> {
     /// Sets the topic's durability and the partition's marks. Call this first.
     #[must_use]

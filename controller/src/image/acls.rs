@@ -144,7 +144,6 @@ impl AclsImage {
     }
 
     /// Calls `visit` with each ACL that only one of the images has, and with whether that is `after`.
-    #[doc(hidden)]
     pub fn changes(&self, after: &AclsImage, mut visit: impl FnMut(&Acl, bool)) {
         self.acls.diff(&after.acls, |acl, before, now| {
             if before != now {
@@ -154,7 +153,6 @@ impl AclsImage {
     }
 
     /// Returns the number of ACLs.
-    #[doc(hidden)]
     pub fn count(&self) -> usize {
         self.acls.len()
     }

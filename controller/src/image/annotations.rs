@@ -19,13 +19,11 @@ impl AnnotationsImage {
     }
 
     /// Parses a value whose type only brokers know. An unreadable one is an error, so that it cannot pass for absent.
-    #[doc(hidden)]
     pub fn read<T: DeserializeOwned>(&self, subject: &str, key: &str) -> serde_json::Result<Option<T>> {
         self.get(subject, key).map(serde_json::from_str).transpose()
     }
 
     /// Returns `SUBJECT/KEY` for each value that [`Self::read`] refuses.
-    #[doc(hidden)]
     pub fn unreadable<T: DeserializeOwned>(&self, subject: &str) -> Vec<String> {
         let unreadable = self.of(subject).filter(|(_, value)| serde_json::from_str::<T>(value).is_err());
         unreadable.map(|(key, _)| format!("{subject}/{key}")).collect()

@@ -116,7 +116,6 @@ impl fmt::Display for ConfigResource {
 
 /// Whether a stored SCRAM credential is one of two that goatQ has derived from one password. Any change to the user
 /// deletes a half that it does not name, because that half would keep the old password valid.
-#[doc(hidden)]
 pub fn is_paired_credential(stored: &str) -> bool {
     // The salt starts with "goatQpair", in Base64.
     stored.starts_with("salt=Z29hdFFwYWly")
@@ -151,14 +150,12 @@ impl ConfigsImage {
     }
 
     /// Like [`Self::iter`], without reading the resources of other types.
-    #[doc(hidden)]
     pub fn of_kind(&self, kind: ConfigKind) -> impl Iterator<Item = (&ConfigResource, &BTreeMap<String, String>)> + '_ {
         let found = self.by_resource.equal_range(move |resource| resource.kind.cmp(&kind));
         found.map(|(resource, values)| (resource, &**values))
     }
 
     /// Returns the resources whose overrides differ in `after`, in sort order.
-    #[doc(hidden)]
     pub fn changed(&self, after: &Self) -> Vec<ConfigResource> {
         let mut changed = Vec::new();
         self.by_resource
@@ -183,7 +180,6 @@ impl ConfigsImage {
     }
 
     /// Whether half of a pair of this user was ever deleted.
-    #[doc(hidden)]
     pub fn had_pair(&self, user: &ConfigResource) -> bool {
         self.deleted_users.get(user) == Some(&true)
     }

@@ -24,7 +24,6 @@ impl FeaturesImage {
     }
 
     /// Returns whether the cluster's format level allows something.
-    #[doc(hidden)]
     pub fn allows(&self, gate: Gate) -> bool {
         self.format_level() >= gate.level()
     }

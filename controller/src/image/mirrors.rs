@@ -37,13 +37,11 @@ impl ProducerIdRanges {
     }
 
     /// Undoes another cluster's [`Self::stored_id`]. Returns `None` for an id that can only be that cluster's own.
-    #[doc(hidden)]
     pub fn before_copy(id: i64) -> Option<i64> {
         if id >= Self::SHIFT { Some(id - Self::SHIFT) } else { (id < Self::FIRST_LOCAL).then_some(id) }
     }
 
     /// Returns whether mirrors may have turned one id into the other.
-    #[doc(hidden)]
     pub fn may_be_copies(one: i64, other: i64) -> bool {
         one % Self::SHIFT == other % Self::SHIFT
     }

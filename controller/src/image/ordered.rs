@@ -102,7 +102,6 @@ impl<K: Ord, V> OrderedMap<K, V> {
     }
 
     /// Returns the last entry whose key is `key` or less.
-    #[doc(hidden)]
     pub fn floor<Q: Ord + ?Sized>(&self, key: &Q) -> Option<(&K, &V)>
     where
         K: Borrow<Q>,
@@ -114,7 +113,6 @@ impl<K: Ord, V> OrderedMap<K, V> {
     }
 
     /// Returns the entries for which `locate` gives `Equal`. It must order the keys as the map does.
-    #[doc(hidden)]
     pub fn equal_range(&self, locate: impl Fn(&K) -> Ordering) -> impl Iterator<Item = (&K, &V)> {
         let is_before = |(key, _): &(K, V)| locate(key).is_lt();
         let first = self.chunks.partition_point(|chunk| chunk.last().is_some_and(is_before));

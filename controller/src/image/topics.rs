@@ -81,7 +81,6 @@ impl PartitionImage {
 
     /// Returns the ISR size that commits need: `min_insync`, or the replication factor if that is lower. Replicas that
     /// are being added do not count, so a reassignment stops no writes.
-    #[doc(hidden)]
     pub fn needed_in_sync(&self, min_insync: usize) -> usize {
         min_insync.min(self.replicas.len().saturating_sub(self.adding_replicas.len()))
     }

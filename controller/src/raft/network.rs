@@ -90,7 +90,6 @@ impl LeaderCall {
     }
 
     /// Whether this is a command that must not queue behind those of clients, such as an ISR change.
-    #[doc(hidden)]
     pub fn is_urgent(&self) -> bool {
         is_urgent(&self.name)
     }
@@ -149,14 +148,12 @@ pub trait QuorumTransport: Send + Sync + 'static {
     }
 
     /// Has each new connection pass a claim to the other node's [`crate::Controller::check_history_claim`].
-    #[doc(hidden)]
     fn send_history_claims(&self, claims: HistoryClaims) {
         drop(claims);
     }
 }
 
 /// Describes this node's metadata history to the node with the given id.
-#[doc(hidden)]
 pub type HistoryClaims = Box<dyn Fn(u64) -> Option<Bytes> + Send + Sync>;
 
 /// How a connection failed.
@@ -418,5 +415,4 @@ impl RaftNetworkV2<MetadataRaft> for Peer {
 }
 
 // Names of the last release.
-#[doc(hidden)]
 pub use self::CallResponse as CallAnswer;

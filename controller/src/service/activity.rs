@@ -26,7 +26,6 @@ impl CommitTotals {
 
 /// This node's part in elections and commits.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct QuorumActivity {
     /// The node that this one voted for, or accepted as leader, in the current term.
     pub voted_for: Option<i32>,

@@ -129,7 +129,6 @@ impl Controller {
     }
 
     /// Returns once no majority of the voters responds to this node.
-    #[doc(hidden)]
     pub fn majority_unreachable(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             loop {
@@ -144,7 +143,6 @@ impl Controller {
     }
 
     /// Returns whether requests to all these nodes fail at once. A node that is only silent may respond again soon.
-    #[doc(hidden)]
     pub fn have_stopped(&self, ids: Vec<i32>) -> BoxFuture<'_, bool> {
         Box::pin(async move { !join_all(ids.into_iter().map(|id| self.has_stopped(id))).await.contains(&false) })
     }

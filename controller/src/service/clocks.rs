@@ -26,7 +26,6 @@ impl CompareClock {
 
     /// Asks for [`Comparison::SplitAfter`] in place of [`Comparison::Split`].
     #[must_use]
-    #[doc(hidden)]
     pub fn with_earliest(self) -> Self {
         Self { wants_earliest: true, ..self }
     }

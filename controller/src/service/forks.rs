@@ -108,7 +108,6 @@ impl Controller {
     ///
     /// # Errors
     /// That node belongs to an older cluster. This one stops, and the connection must be refused.
-    #[doc(hidden)]
     pub fn check_history_claim(&self, sender: i32, claim: &[u8]) -> Result<(), String> {
         let running = &self.running;
         let image = self.image();
@@ -129,7 +128,6 @@ impl Controller {
     ///
     /// # Errors
     /// An older cluster with this id exists.
-    #[doc(hidden)]
     pub async fn listen_for_older_cluster(&self) -> Result<(), StartError> {
         let running = &self.running;
         let voters = &self.running.configured_voters;
@@ -142,7 +140,6 @@ impl Controller {
     }
 
     /// Whether this node has stopped because its metadata is not the cluster's.
-    #[doc(hidden)]
     pub fn has_other_history(&self) -> bool {
         self.divergence().is_some()
     }

@@ -51,12 +51,10 @@ pub(super) struct Handovers {
 }
 
 /// Asks a broker to drain these partitions.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct BeginHandover(pub Vec<DeposedLeader>);
 
 /// A leadership that a planned change ends.
-#[doc(hidden)]
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct DeposedLeader {
     pub topic_id: Uuid,
@@ -70,7 +68,6 @@ pub struct DeposedLeader {
 }
 
 /// The response to [`BeginHandover`].
-#[doc(hidden)]
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(untagged)]
 pub enum DrainResponse {
@@ -190,7 +187,6 @@ fn drops_records(image: &MetadataImage, records: &[MetadataRecord], drains: &[In
 
 impl Controller {
     /// Sets what drains the local broker's partitions. Only the first call counts.
-    #[doc(hidden)]
     pub fn on_handover(&self, listener: HandoverListener) {
         self.running.handovers.listener.get_or_init(|| listener);
     }

@@ -42,7 +42,6 @@ impl Controller {
     }
 
     /// Like [`Self::heartbeat`], with the reports that choose the successors in a controlled shutdown.
-    #[doc(hidden)]
     pub async fn heartbeat_after_drain(
         &self,
         beat: BrokerHeartbeat,
@@ -110,7 +109,6 @@ impl Controller {
 
     /// On the only voter, ends all changes and waits up to `timeout` until the brokers have applied the last one. A
     /// broker that missed it would disagree with the others about a leader until this node returns.
-    #[doc(hidden)]
     pub async fn deliver_last_change(&self, timeout: Duration) {
         if !self.votes_alone() {
             return;

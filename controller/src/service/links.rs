@@ -56,7 +56,6 @@ impl Controller {
     }
 
     /// Returns the brokers that report that they cannot reach the local one.
-    #[doc(hidden)]
     pub fn cut_off_brokers(&self) -> BTreeSet<i32> {
         self.running.links.links.lock().cut_off_brokers()
     }
@@ -72,7 +71,6 @@ impl Controller {
     }
 
     /// Records whether the device of the metadata log completes writes, so that a slow one does not count as hung.
-    #[doc(hidden)]
     pub fn report_busy_disk(&self, is_busy: bool) {
         self.running.links.links.lock().stall.set_busy(is_busy);
     }

@@ -55,7 +55,6 @@ pub(super) struct RepairStatus {
 impl Controller {
     /// Reads this node's metadata files and repairs them. Returns the damage found since the last call, including at
     /// start-up, and the reason if a repair failed. A failed repair is retried in the background.
-    #[doc(hidden)]
     pub async fn verify_storage(&self) -> Vec<String> {
         self.repair().await;
         let mut status = self.running.repairs.status.lock();

@@ -28,7 +28,6 @@ pub struct DescribeUsage(pub Vec<(Uuid, i32)>);
 
 /// What the brokers last reported.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Usage {
     /// Free bytes by broker. Brokers that have not reported yet are omitted.
     pub free_bytes: BTreeMap<i32, u64>,
@@ -54,7 +53,6 @@ impl LeaderRequest for DescribeUsage {
 }
 
 /// A [`BrokerReport`] with further fields, which controllers up to release 0.6 ignore and brokers omit.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct ExtendedReport {
     /// With a profile, it lists every replica that is in sync. Without, it lists only the leaders.
@@ -176,7 +174,6 @@ impl Controller {
     }
 
     /// Returns the running brokers that the local one cannot reach.
-    #[doc(hidden)]
     pub fn unreachable_brokers(&self) -> BTreeSet<i32> {
         let links = self.running.links.links.lock();
         links.suspects().into_iter().filter(|id| links.unreachable_brokers.contains_key(id)).collect()

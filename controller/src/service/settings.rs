@@ -59,7 +59,6 @@ impl LeaderRequest for DescribeSettings {
 impl Controller {
     /// Reports this node's settings, unless that would change nothing. A broker must have registered, so that the
     /// controller has judged its replicas by the durability with which they were written.
-    #[doc(hidden)]
     pub fn report_settings(&self, node_id: i32, file: FileSettings) -> BoxFuture<'_, Result<(), SubmitError>> {
         Box::pin(async move {
             self.running.file_settings.get_or_init(|| file.clone());
@@ -72,7 +71,6 @@ impl Controller {
     }
 
     /// Returns the settings of all nodes or, below format level 5, of the dedicated controllers that respond.
-    #[doc(hidden)]
     pub fn describe_settings(&self) -> BoxFuture<'_, BTreeMap<i32, FileSettings>> {
         Box::pin(async move {
             let image = self.image();

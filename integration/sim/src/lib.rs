@@ -24,7 +24,6 @@ pub mod clock;
 pub mod crash_budget;
 mod damage;
 pub mod defect;
-#[doc(hidden)]
 pub mod delays;
 mod disk_faults;
 pub mod hunt;

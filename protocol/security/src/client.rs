@@ -10,7 +10,6 @@ use std::sync::Arc;
 pub use authenticate::RequestChannel;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
-#[doc(hidden)]
 pub use session::Renewal;
 
 use crate::sasl::{ClientCredentials, SaslError};
@@ -19,7 +18,6 @@ use crate::{Properties, properties, providers};
 
 /// Why a client's security settings cannot be used.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum ClientSecurityError {
     /// The properties file cannot be read or parsed.
     #[error("cannot read the client properties in {path}: {reason}")]

@@ -3,10 +3,8 @@
 //! Everything is configured with Kafka's setting names. The caller owns the Kafka connection.
 
 pub mod client;
-#[doc(hidden)]
 pub mod names;
 pub mod providers;
-#[doc(hidden)]
 pub mod reads;
 pub mod sasl;
 pub mod tls;

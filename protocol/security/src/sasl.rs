@@ -7,7 +7,6 @@ mod client;
 pub mod gssapi;
 pub mod jaas;
 pub mod oauth;
-#[doc(hidden)]
 pub mod renewal;
 mod scram;
 

@@ -22,7 +22,6 @@ mod tests;
 mod trust;
 mod trust_settings;
 
-#[doc(hidden)]
 pub use client::https_config;
 pub use client::{ClientTls, trusted_certificates};
 pub use principal_rules::PrincipalRules;
@@ -32,7 +31,6 @@ pub use server::ServerTls;
 pub const STORE_SOURCES: [&[&str]; 3] = [inputs::KEY, inputs::CHAIN, inputs::TRUST];
 
 /// Returns whether the client side of TLS reads or deliberately ignores a setting.
-#[doc(hidden)]
 pub fn is_client_setting(name: &str) -> bool {
     const OTHERS: [&str; 10] = [
         "ssl.key.password",

@@ -6,7 +6,6 @@ use super::{Batch, BatchError, BatchHeader, Compression, Limits, RecordFault, Re
 
 /// What [`Batch::scan_records`] reports about one record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct RecordSummary {
     /// Position in the batch, from 0.
     pub index: i32,

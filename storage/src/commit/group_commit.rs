@@ -142,7 +142,6 @@ pub trait DurableListener: Send + Sync + fmt::Debug {
     fn on_poisoned(&self, reason: &str);
 
     /// Reports that a reader has met damage in the segment with this base offset. Must not block.
-    #[doc(hidden)]
     fn on_damage(&self, _segment: i64) {}
 }
 
@@ -376,7 +375,6 @@ impl fmt::Debug for GroupCommit {
 
 impl GroupCommit {
     /// Sets the memory for staged data. From now on, writers must keep to it with `Log::wait_for_room`.
-    #[doc(hidden)]
     pub fn limit_staging(&self, bytes: u64) {
         self.shared.staging_memory.store(bytes, Ordering::Relaxed);
         self.shared.health.scheduler().set_max_bytes(bytes / 8);
@@ -491,20 +489,17 @@ impl GroupCommit {
     }
 
     /// Runs the rounds of [`GroupCommit::run`].
-    #[doc(hidden)]
     pub async fn run_commits(&self, pacing: impl Pacing) {
         self.run_rounds(pacing).await;
         self.shared.running.close();
     }
 
     /// Runs its commits that bypass the journal, until the rounds end.
-    #[doc(hidden)]
     pub async fn run_file_commits(&self) {
         self.until_stopped(self.file_commit_loop()).await;
     }
 
     /// Runs its write-back, until the rounds end.
-    #[doc(hidden)]
     pub async fn run_write_back(&self) {
         self.until_stopped(join(self.deferred_write_loop(), self.pass_loop())).await;
     }
@@ -519,7 +514,6 @@ impl GroupCommit {
     }
 
     /// Returns the bytes that are not in a segment yet.
-    #[doc(hidden)]
     pub fn staged_bytes(&self) -> u64 {
         self.shared.health.staged().bytes()
     }
@@ -555,5 +549,4 @@ impl GroupCommit {
 }
 
 // Names of the last release.
-#[doc(hidden)]
 pub use self::WriteScope as What;

@@ -361,7 +361,6 @@ impl Journal {
     }
 
     /// Lets a journal that has not started yet use `log.journal.dir`. Releases before 0.4 would not find it there.
-    #[doc(hidden)]
     pub fn allow_external(&self) {
         self.may_link.store(true, Ordering::Release);
     }
@@ -371,7 +370,6 @@ impl Journal {
     }
 
     /// Returns the journal's folder, if that is not the log directory.
-    #[doc(hidden)]
     pub fn external_dir(&self) -> Option<&Path> {
         self.external().map(|link| &*link.folder)
     }
@@ -381,7 +379,6 @@ impl Journal {
     }
 
     /// Returns the size of the slots in use or ready for it.
-    #[doc(hidden)]
     pub fn size(&self) -> u64 {
         self.bytes_in(self.ready.load(Ordering::Acquire))
     }
@@ -647,5 +644,4 @@ impl State {
 }
 
 // Names of the last release.
-#[doc(hidden)]
 pub use self::StagedWrite as Recent;

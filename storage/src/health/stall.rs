@@ -56,13 +56,11 @@ impl Stall {
     }
 
     /// Returns whether the directory is suspended and cannot work now, because of its own disk or another.
-    #[doc(hidden)]
     pub fn is_unusable(&self) -> bool {
         self.is_suspended() && !self.has_resumed.load(Ordering::Relaxed)
     }
 
     /// Records whether a suspended directory works again.
-    #[doc(hidden)]
     pub fn set_resumed(&self, has_resumed: bool) {
         self.has_resumed.store(has_resumed, Ordering::Relaxed);
     }
@@ -75,19 +73,16 @@ impl Stall {
     }
 
     /// Returns whether the directory has taken records since the previous call. Supports a single caller.
-    #[doc(hidden)]
     pub fn take_has_appends(&self) -> bool {
         self.has_appends.swap(false, Ordering::Relaxed)
     }
 
     /// Returns whether the disk works, but often pauses. This is only reported.
-    #[doc(hidden)]
     pub fn is_slow(&self) -> bool {
         self.is_slow.load(Ordering::Relaxed)
     }
 
     /// Sets [`Stall::is_slow`].
-    #[doc(hidden)]
     pub fn set_slow(&self, is_slow: bool) {
         self.is_slow.store(is_slow, Ordering::Relaxed);
     }

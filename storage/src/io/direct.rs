@@ -36,7 +36,6 @@ pub trait DirectFile: Send + Sync + fmt::Debug {
     fn write(&self, buffer: AlignedBuffer, offset: u64, mode: DirectMode) -> IoFuture<AlignedBuffer>;
 
     /// Like [`Self::write`], for blocks of which only some are in the buffer. By default it copies the others.
-    #[doc(hidden)]
     fn write_blocks(&self, blocks: Blocks, offset: u64, mode: DirectMode) -> IoFuture<AlignedBuffer> {
         if blocks.shared.is_empty() {
             return self.write(blocks.buffer, offset, mode);

@@ -27,7 +27,6 @@ use super::{DirectFile, Disk, DiskFile, Entry, FileLock, OpenMode, Space, same_d
 mod bandwidth;
 mod crash;
 mod damage;
-#[doc(hidden)]
 pub mod delays;
 mod direct;
 mod file;
@@ -292,7 +291,6 @@ impl SimDisk {
     }
 
     /// Blocks each [`Disk::sync_dir`] of exactly this directory until [`SimDisk::resume`].
-    #[doc(hidden)]
     pub fn stall_dir(&self, dir: &str) {
         self.shared.lock().stall.dir = Some(dir.into());
     }

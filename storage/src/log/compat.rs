@@ -17,7 +17,6 @@ impl From<AppendOptions> for WriteOptions {
 impl Log {
     /// At the staging limit, writes the log's staged data on this thread. If a write is in flight instead, it refuses
     /// a client well above the limit.
-    #[doc(hidden)]
     pub fn make_room_without_waiting(&self, origin: Origin) -> Result<(), AppendError> {
         let staged = self.health().staged();
         if self.mark.writers_wait() || staged.bytes() < self.mark.staging_limit() {

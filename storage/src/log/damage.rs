@@ -30,7 +30,6 @@ use crate::segment::format::Suffix;
 
 /// The corruption in a log directory since it was opened.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct DamageCounts {
     /// Files that were found damaged.
     pub found: u64,
@@ -56,7 +55,6 @@ impl State {
     }
 }
 
-#[doc(hidden)]
 impl Log {
     /// Returns whether a segment is suspect or damaged. Takes no lock.
     pub fn is_damaged(&self) -> bool {

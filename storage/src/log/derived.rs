@@ -106,7 +106,6 @@ impl Log {
     ///
     /// # Errors
     /// Returns an error if batches are corrupt or missing, or an index cannot be written.
-    #[doc(hidden)]
     pub fn verify_indexes(&self, base_offset: i64) -> Result<bool, ReadError> {
         let segment = self.state.lock().segment_at(base_offset);
         self.finish_audit(&mut *self.take_audit(&segment)?)
@@ -305,7 +304,6 @@ impl Log {
 
     /// Takes over what the batches of a whole copy do not show: how far they are compacted, the producers of deleted
     /// ones, and the transactions whose markers are above the high watermark. Neither log may change meanwhile. Blocks.
-    #[doc(hidden)]
     pub fn inherit_state(&self, original: &Log) {
         debug_assert_eq!(self.log_end_offset(), original.log_end_offset(), "a copy ends where its original does");
         let producers = original.state.lock().producers.uncharged_copy();
@@ -321,7 +319,6 @@ impl Log {
 
     /// Takes the place of the log that this one was copied from, which accepts no further change. Retention may have
     /// advanced its start offset since the copy. Blocks.
-    #[doc(hidden)]
     pub fn succeed(&self, original: &Log) {
         original.state.lock().closed = true;
         self.inherit_state(original);

@@ -67,20 +67,16 @@ impl LogResources {
     }
 
     /// Does nothing, because the I/O scheduler adapts to the disk. Kept for existing callers.
-    #[doc(hidden)]
     pub fn scale_to(&self, _cores: usize) {}
 
     /// Does nothing, because logs do not extend their segments ahead. Kept for existing callers.
-    #[doc(hidden)]
     pub fn allow_extension(&self) {}
 
     /// Reports the producer state of the logs to `account`. Call it once, before a log is opened.
-    #[doc(hidden)]
     pub fn set_producer_account(&self, account: Arc<dyn ProducerAccount>) {
         self.producer_account.get_or_init(|| account);
     }
 
-    #[doc(hidden)]
     pub fn producer_account(&self) -> Option<&Arc<dyn ProducerAccount>> {
         self.producer_account.get()
     }
@@ -98,7 +94,6 @@ impl LogResources {
 
     /// Offers each log's producers without an open transaction to `select`, under that log's lock. Removes the selected
     /// ones and returns their number.
-    #[doc(hidden)]
     pub fn evict_producers(&self, select: &mut dyn FnMut(ProducerEntry) -> bool) -> usize {
         let logs = self.open_logs.lock().clone();
         let mut evicted = 0;
@@ -111,7 +106,6 @@ impl LogResources {
     }
 
     /// Charges the tail cache for bytes that were not appended, but share a buffer with batches that were.
-    #[doc(hidden)]
     pub fn charge_shared_buffer(&self, bytes: usize) {
         let (_, sweep) = self.tails.charge(bytes as u64);
         if sweep {
@@ -120,7 +114,6 @@ impl LogResources {
     }
 
     /// Lets the tail cache grow by `bytes`, within its configured size. If they are negative, it gives that much back.
-    #[doc(hidden)]
     pub fn set_spare_memory(&self, bytes: i64) {
         if self.tails.resize(bytes) {
             self.sweep_tails();
@@ -128,7 +121,6 @@ impl LogResources {
     }
 
     /// Returns the memory that the tail cache has taken beyond the buffers of requests.
-    #[doc(hidden)]
     pub fn cache_bytes(&self) -> u64 {
         self.tails.arena.bytes()
     }
@@ -143,7 +135,6 @@ impl LogResources {
         self.reads.counts()
     }
 
-    #[doc(hidden)]
     pub fn damage_counts(&self) -> super::DamageCounts {
         let mut counts = *self.damage.lock();
         let rebuilds = self.index_rebuilds.load(Ordering::Relaxed);
@@ -153,7 +144,6 @@ impl LogResources {
     }
 
     /// Returns 0, because segment files are never reused. Kept for existing callers.
-    #[doc(hidden)]
     pub fn segments_recycled(&self) -> u64 {
         0
     }

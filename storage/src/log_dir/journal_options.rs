@@ -15,9 +15,7 @@ const DATA_DISK_PARTS: u64 = 16;
 const JOURNAL_DISK_PARTS: u64 = 2;
 
 /// The operator's settings for a journal.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct JournalOptions {
     /// `log.journal.dir`.
     pub dir: Option<PathBuf>,

@@ -133,7 +133,6 @@ impl LogDir {
 
     /// Returns the open logs that have changed since the last maintenance or have work left, ordered by directory name.
     /// The others need neither [`Log::flush`] nor [`Log::purge`].
-    #[doc(hidden)]
     pub fn active_logs(&self) -> Vec<Arc<Log>> {
         let mut active = self.resources.active.list();
         active.retain(|log| self.logs.lock().get(log.name()).is_some_and(|open| Arc::ptr_eq(open, log)));
@@ -314,19 +313,16 @@ impl LogDir {
     }
 
     /// Returns whether the saved log start offsets were lost at startup, which revives trimmed records.
-    #[doc(hidden)]
     pub fn has_lost_start_offsets(&self) -> bool {
         self.checkpoints.has_lost_starts
     }
 
     /// Returns whether the recovery points were lost at startup, so that a missing log may have left no trace.
-    #[doc(hidden)]
     pub fn has_lost_recovery_points(&self) -> bool {
         self.checkpoints.has_lost_recovery_points
     }
 
     /// If a partition has no folder, makes its next log report a [`Loss`], even if no checkpoint lists it. Blocks.
-    #[doc(hidden)]
     pub fn suspect_vanished(&self, topic: &str, partition: i32) {
         if self.folder(topic, partition).is_none() {
             self.checkpoints.suspect_vanished(&partition_dir(topic, partition));
@@ -334,7 +330,6 @@ impl LogDir {
     }
 
     /// Forgets the missing logs that no longer belong here, so that a later topic of the same name reports no loss.
-    #[doc(hidden)]
     pub fn retain_vanished(&self, belongs: impl Fn(&str, i32) -> bool) {
         for name in self.checkpoints.vanished_logs() {
             if parse_partition_dir(&name).is_some_and(|(topic, partition)| !belongs(topic, partition)) {

@@ -21,7 +21,6 @@ use crate::{
 
 /// A log's folder in a log directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct LogFolder {
     /// Where it is.
     pub path: PathBuf,
@@ -103,7 +102,6 @@ impl LogDir {
 
     /// Call it before deleting the log of a replica that has moved. If its folder has set-aside records or loss reports,
     /// this quarantines the folder and removes only the log's own files. Blocks.
-    #[doc(hidden)]
     pub fn keep_set_aside(&self, topic: &str, partition: i32, unique: impl FnOnce() -> Uuid) -> io::Result<()> {
         let name = partition_dir(topic, partition);
         let path = self.path.join(&name);
@@ -127,13 +125,11 @@ impl LogDir {
     }
 
     /// Returns false if no folder is quarantined. Waits for no disk.
-    #[doc(hidden)]
     pub fn may_have_quarantined(&self) -> bool {
         self.quarantined.try_lock().is_none_or(|folders| !folders.is_empty())
     }
 
     /// Returns the quarantined folders that have set-aside records or loss reports. Blocks.
-    #[doc(hidden)]
     pub fn left_behind(&self) -> Vec<PathBuf> {
         let has_any =
             |path: &PathBuf| self.disk.list(path).is_ok_and(|all| all.iter().any(|it| awaits_operator(&it.name)));

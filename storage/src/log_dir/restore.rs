@@ -14,7 +14,6 @@ const ROUNDS: u64 = 60;
 impl LogDir {
     /// Returns the topic id of a folder. One that differs from `expected` in a single character is corrupt, because ids
     /// are random, and is corrected. Blocks.
-    #[doc(hidden)]
     pub fn correct_topic_id(&self, found: &FoundPartition, expected: Option<Uuid>) -> Option<Uuid> {
         let Some((stored, expected)) = found.topic_id.zip(expected).filter(|(stored, expected)| stored != expected)
         else {

@@ -46,7 +46,6 @@ pub trait Connection: Send {
     fn exchange(&mut self, request: Vec<Bytes>) -> BoxFuture<'_, io::Result<Bytes>>;
 
     /// Like [`Self::exchange`], but fails after `limit`. A connection that sees its progress lets a transfer go on.
-    #[doc(hidden)]
     fn exchange_within(&mut self, request: Vec<Bytes>, limit: Duration) -> BoxFuture<'_, io::Result<Bytes>> {
         let exchange = self.exchange(request);
         Box::pin(async move { timeout(limit, exchange).await.map_err(|_| timed_out())? })
@@ -128,7 +127,6 @@ impl Admin {
 
     /// Returns a client of the same cluster that reads topics, records and ACLs, and lists groups, in versions that
     /// every Kafka from 2.1 on serves. It learns neither topic ids, group types nor fenced brokers.
-    #[doc(hidden)]
     pub fn portable(&self) -> Self {
         Self { is_portable: true, ..Self::new(self.connector.clone(), &self.client_id, self.retry_for) }
     }

@@ -171,7 +171,6 @@ impl RequestContext {
     }
 
     /// Returns the client in whose name the node holds memory for this request.
-    #[doc(hidden)]
     pub fn holder(&self) -> Holder {
         self.connection.holder(self.client_id.as_deref().unwrap_or_default())
     }

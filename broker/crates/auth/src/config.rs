@@ -27,7 +27,6 @@ pub struct SecurityConfig {
 
 impl SecurityConfig {
     /// Returns the hashes of the enabled SCRAM mechanisms.
-    #[doc(hidden)]
     pub fn scram(&self) -> impl Iterator<Item = Hash> + '_ {
         self.mechanisms.iter().filter_map(|mechanism| match mechanism {
             Mechanism::Scram(hash) => Some(*hash),

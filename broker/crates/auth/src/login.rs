@@ -57,7 +57,6 @@ impl Login {
     }
 
     /// Creates the state of a connection that a client certificate has authenticated.
-    #[doc(hidden)]
     pub fn of_certificate(user: &str) -> Self {
         Self { principal: format!("User:{user}").into(), ..Self::new(false) }
     }
@@ -73,50 +72,42 @@ impl Login {
     }
 
     /// Whether the peer has yet to complete its authentication or re-authentication.
-    #[doc(hidden)]
     pub fn is_pending(&self) -> bool {
         self.session_end_ms.load(Ordering::Relaxed) == 0
     }
 
     /// Whether authentication or re-authentication has failed.
-    #[doc(hidden)]
     pub fn has_failed(&self) -> bool {
         self.has_failed.load(Ordering::Relaxed)
     }
 
     /// Ends authentication, with no second attempt.
-    #[doc(hidden)]
     pub fn fail(&self) {
         self.has_failed.store(true, Ordering::Relaxed);
     }
 
     /// Treats every frame as a SASL token until authentication ends.
-    #[doc(hidden)]
     pub fn use_raw_tokens(&self) {
         self.raw_tokens.store(true, Ordering::Relaxed);
     }
 
     /// Whether the next frame is a SASL token instead of a request.
-    #[doc(hidden)]
     pub fn expects_raw_token(&self) -> bool {
         !self.is_done() && self.raw_tokens.load(Ordering::Relaxed)
     }
 
     /// Returns this connection's maximum request size, given the `limit` for authenticated clients.
-    #[doc(hidden)]
     pub fn max_request_size(&self, limit: usize) -> usize {
         if self.is_done() { limit } else { limit.min(MAX_UNAUTHENTICATED_REQUEST) }
     }
 
     /// Whether the peer may send any request. Reads the clock only if the session can expire.
-    #[doc(hidden)]
     pub fn has_session(&self, now: impl FnOnce() -> Duration) -> bool {
         let end_ms = self.session_end_ms.load(Ordering::Relaxed);
         end_ms == NEVER || now() < Duration::from_millis(end_ms)
     }
 
     /// Whether this API is the next step towards a session.
-    #[doc(hidden)]
     pub fn admits_without_session(&self, key: ApiKey) -> bool {
         let has_exchange = self.sasl.lock().exchange.is_some();
         !self.has_failed()
@@ -129,7 +120,6 @@ impl Login {
     }
 
     /// Ends the session for re-authentication. Returns `false` if it does not expire, or was just re-authenticated.
-    #[doc(hidden)]
     pub fn begin_reauthentication(&self, now: Duration) -> bool {
         let mut sasl = self.sasl.lock();
         if self.session_end_ms.load(Ordering::Relaxed) == NEVER || now < sasl.next_reauthentication {
@@ -141,19 +131,16 @@ impl Login {
     }
 
     /// Starts or continues a SASL exchange.
-    #[doc(hidden)]
     pub fn begin(&self, exchange: Box<Exchange>) {
         self.sasl.lock().exchange = Some(exchange);
     }
 
     /// Takes the SASL exchange in progress, if any. Pass it back to [`Self::begin`] to continue.
-    #[doc(hidden)]
     pub fn take(&self) -> Option<Box<Exchange>> {
         self.sasl.lock().exchange.take()
     }
 
     /// Opens a session until `end`. Returns `false` if an earlier session had another principal or mechanism.
-    #[doc(hidden)]
     pub fn open_session(&self, identity: &Identity, mechanism: &'static str, end: Option<Duration>) -> bool {
         let mut sasl = self.sasl.lock();
         let principal = self.principal.get_or_init(|| identity.principal.clone());
@@ -167,12 +154,10 @@ impl Login {
     }
 
     /// Returns the SASL mechanism, once the peer has authenticated by one.
-    #[doc(hidden)]
     pub fn mechanism(&self) -> Option<&'static str> {
         self.sasl.lock().mechanism
     }
 
-    #[doc(hidden)]
     pub fn used_delegation_token(&self) -> bool {
         self.sasl.lock().used_delegation_token
     }

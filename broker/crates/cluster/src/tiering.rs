@@ -77,7 +77,6 @@ pub enum TierError {
     Raced,
     #[error("the claim to the object store in the metadata has an unknown format")]
     InvalidLedger,
-    #[doc(hidden)]
     #[error("the store's claims folder has more than {0} objects; delete all but the last two")]
     TooManyClaims(usize),
     #[error(

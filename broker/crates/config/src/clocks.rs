@@ -4,7 +4,6 @@ use super::LiveConfig;
 
 impl LiveConfig {
     /// Returns `node.clock.skew.max.ms`, or `None` if this node does not compare its clock.
-    #[doc(hidden)]
     pub fn max_clock_skew_ms(&self) -> Option<u64> {
         let config = self.current();
         let max_skew_ms: u64 = self.setting_or_default("node.clock.skew.max.ms");

@@ -2,7 +2,6 @@
 
 use crate::broker::QuorumConfig;
 
-#[doc(hidden)]
 impl QuorumConfig {
     #[deprecated(note = "use `is_sole_voter`")]
     pub fn votes_alone(&self, node_id: i32) -> bool {

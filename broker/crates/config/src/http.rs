@@ -39,7 +39,6 @@ impl HttpConfig {
 impl LiveConfig {
     /// Returns the settings of the HTTP port, which the schema registry and the SQS API share. Returns `None` if all
     /// are off.
-    #[doc(hidden)]
     pub fn http(&self) -> Option<HttpConfig> {
         let config = self.current();
         let network = &config.network;
@@ -90,7 +89,6 @@ impl Layers<'_> {
 
     /// Returns the TLS settings of the HTTP port: those of the `login` listener under `listener.name.http.*`. Which
     /// client certificates are trusted, and as whom, always follows the login listener.
-    #[doc(hidden)]
     pub fn http_tls_properties(&self, login: &Listener) -> Properties {
         let [key_sources, ..] = STORE_SOURCES;
         let is_own = |key: &str| self.listener_override(HTTP_LISTENER, key).is_some();

@@ -10,7 +10,6 @@ use super::LiveConfig;
 use super::listener::{Listener, SecurityMap, SecurityProtocol};
 use super::settings::Problem;
 
-#[doc(hidden)]
 impl LiveConfig {
     /// Returns the protocol of one of this node's listeners or `controller.listener.names`.
     pub fn listener_protocol(&self, name: &str) -> Option<SecurityProtocol> {

@@ -48,7 +48,6 @@ pub mod validator;
 pub use broker::BrokerConfig;
 pub use group::GroupSettings;
 pub use live::LiveConfig;
-#[doc(hidden)]
 pub use sasl::ConfiguredUsers;
 pub use settings::Settings;
 pub use topic::TopicConfig;

@@ -1,7 +1,6 @@
 //! A running node's configuration: static settings plus dynamic configs.
 
 mod diagnose;
-#[doc(hidden)]
 pub mod hosts;
 mod stored;
 mod unusable;
@@ -123,7 +122,6 @@ impl LiveConfig {
         &self.settings
     }
 
-    #[doc(hidden)]
     pub fn machine(&self) -> &Machine {
         &self.machine
     }
@@ -134,62 +132,52 @@ impl LiveConfig {
     }
 
     /// Returns `deleted.topic.retention.ms`.
-    #[doc(hidden)]
     pub fn deleted_topic_retention_ms(&self) -> i64 {
         self.keeps_for_ms("deleted.topic.retention.ms")
     }
 
     /// Returns how long an undeleted topic ignores `retention.ms`.
-    #[doc(hidden)]
     pub fn undelete_grace_ms(&self) -> i64 {
         self.keeps_for_ms("undeleted.topic.grace.ms")
     }
 
     /// Returns the number of network threads that the node starts, which limits a dynamic `num.network.threads`.
-    #[doc(hidden)]
     pub fn max_network_threads(&self) -> usize {
         let configured = self.settings.get("num.network.threads").and_then(|count| count.trim().parse().ok());
         self.machine.cores.max(configured.unwrap_or(1))
     }
 
     /// Returns `log.tail.cache.bytes`.
-    #[doc(hidden)]
     pub fn tail_cache_bytes(&self) -> u64 {
         self.setting_or_default("log.tail.cache.bytes")
     }
 
     /// Returns `log.journal.dir`.
-    #[doc(hidden)]
     pub fn journal_dir(&self) -> Option<&std::path::Path> {
         self.settings.get("log.journal.dir").map(str::trim).filter(|dir| !dir.is_empty()).map(std::path::Path::new)
     }
 
     /// Returns `log.journal.bytes`.
-    #[doc(hidden)]
     pub fn journal_bytes(&self) -> Option<u64> {
         self.setting("log.journal.bytes").ok()
     }
 
     /// Returns `log.journal.bypass.enable`, if it is set.
-    #[doc(hidden)]
     pub fn journal_bypass(&self) -> Option<bool> {
         self.with_layers(|layers| layers.flag("log.journal.bypass.enable")).ok()
     }
 
     /// Returns `num.replica.fetchers`.
-    #[doc(hidden)]
     pub fn replica_fetchers(&self) -> u32 {
         self.setting_or_default::<u32>("num.replica.fetchers").max(1)
     }
 
     /// Returns `log.dir.stall.timeout.ms`.
-    #[doc(hidden)]
     pub fn stall_timeout(&self) -> std::time::Duration {
         std::time::Duration::from_millis(self.setting_or_default("log.dir.stall.timeout.ms"))
     }
 
     /// Returns `secrets.encryption.keys`.
-    #[doc(hidden)]
     pub fn keyring(&self) -> &Keyring {
         &self.settings.references.keyring
     }
@@ -249,14 +237,12 @@ impl LiveConfig {
     ///
     /// # Errors
     /// Fails if the key is unset, or was stored without validation.
-    #[doc(hidden)]
     pub fn setting<T: std::str::FromStr>(&self, key: &'static str) -> Result<T, crate::check::InvalidValue> {
         debug_assert!(crate::table::broker_key(key).is_some(), "{key} is not a broker key");
         self.with_layers(|layers| layers.get(key))
     }
 
     /// Like [`Self::setting`], for a key with a default. The default also replaces an unreadable value.
-    #[doc(hidden)]
     pub fn setting_or_default<T: std::str::FromStr + Default>(&self, key: &'static str) -> T {
         let default = || self.settings.default_of(key)?.parse().ok();
         debug_assert!(default().is_some(), "{key} has no default of this type");

@@ -43,14 +43,12 @@ impl Machine {
     }
 
     /// Returns how much more memory the host and the cgroups allow now, if they tell. Blocks briefly.
-    #[doc(hidden)]
     pub fn available_memory() -> Option<u64> {
         least_memory("MemAvailable:", available_below)
     }
 
     /// Returns the file descriptors that connections may use, and that journals borrow while they do not. The rest are
     /// for segments, indexes and peer connections.
-    #[doc(hidden)]
     pub fn shared_descriptors(&self) -> usize {
         usize::try_from(self.open_files).unwrap_or(usize::MAX) / 100 * 75
     }

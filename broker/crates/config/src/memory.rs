@@ -14,7 +14,6 @@ const MIN_CONNECTION_BYTES: usize = 2 << 20;
 
 impl LiveConfig {
     /// Returns a resource's cap on this node, or `usize::MAX` if it has none.
-    #[doc(hidden)]
     pub fn memory_limit(&self, resource: Resource) -> usize {
         let memory = self.machine().memory;
         let configured = self.with_layers(|layers| {

@@ -87,7 +87,6 @@ pub(super) fn warnings(settings: &Settings) -> Vec<Problem> {
     warnings.collect()
 }
 
-#[doc(hidden)]
 impl<'a> Layers<'a> {
     /// Returns every name that is set, with its value and layer, in ascending order of precedence.
     pub(super) fn explicit(&self) -> impl Iterator<Item = (&'a str, &'a str, Source)> + use<'a> {

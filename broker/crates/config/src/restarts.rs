@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use super::LiveConfig;
 
-#[doc(hidden)]
 impl LiveConfig {
     /// Returns how long a broker that was told to stop waits for its turn.
     pub fn max_stop_wait(&self) -> Duration {

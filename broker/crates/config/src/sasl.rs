@@ -257,7 +257,6 @@ fn load(layers: &Layers<'_>, config: &BrokerConfig, is_check: bool) -> Result<Sa
     Ok(sasl)
 }
 
-#[doc(hidden)]
 impl LiveConfig {
     /// Returns the users that this node's login modules name. Blocks.
     pub fn configured_users(&self) -> ConfiguredUsers {

@@ -87,7 +87,6 @@ pub(super) fn replacement(name: &str) -> Option<String> {
 
 impl LiveConfig {
     /// Returns the registry's address, if this node serves it.
-    #[doc(hidden)]
     pub fn schema_registry_listener(&self) -> Option<String> {
         let address = self.with_layers(|layers| layers.value(LISTENER).map(|address| address.trim().to_owned()));
         address.filter(|address| !address.is_empty() && self.current().quorum.is_broker)

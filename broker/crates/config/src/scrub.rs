@@ -13,19 +13,16 @@ const BUSY_DIVISOR: u64 = 16;
 
 impl LiveConfig {
     /// Returns `log.scrub.bytes.per.second`. 0 means that the scrubber is off.
-    #[doc(hidden)]
     pub fn scrub_rate(&self) -> u64 {
         self.setting_or_default(RATE)
     }
 
     /// Returns the rate of a broker that stores this much. Only the default depends on that.
-    #[doc(hidden)]
     pub fn scrub_rate_for(&self, stored_bytes: u64) -> u64 {
         self.scaled_scrub_rate(stored_bytes, 1)
     }
 
     /// Like [`Self::scrub_rate_for`], while producers need all of a disk's bandwidth.
-    #[doc(hidden)]
     pub fn busy_scrub_rate_for(&self, stored_bytes: u64) -> u64 {
         self.scaled_scrub_rate(stored_bytes, BUSY_DIVISOR)
     }
@@ -36,7 +33,6 @@ impl LiveConfig {
     }
 
     /// Returns `log.scrub.interval.ms`.
-    #[doc(hidden)]
     pub fn scrub_interval(&self) -> Duration {
         Duration::from_millis(self.setting_or_default("log.scrub.interval.ms"))
     }

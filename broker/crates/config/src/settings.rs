@@ -96,7 +96,6 @@ pub struct Settings {
     /// The values in the metadata that overrule this node's own.
     pub(crate) stored: BTreeMap<&'static str, String>,
     warnings: Vec<Problem>,
-    #[doc(hidden)]
     pub references: references::References,
 }
 
@@ -113,7 +112,6 @@ impl Settings {
     }
 
     /// Returns the valid settings, and adds the errors of the others to `problems`. Config providers may block.
-    #[doc(hidden)]
     pub fn collect(mut entries: Vec<Entry>, problems: &mut Vec<Problem>) -> Self {
         let mut settings = Self::default();
         let mut seen = BTreeSet::new();
@@ -168,7 +166,6 @@ impl Settings {
     }
 
     /// Returns the settings with a listener prefix, which [`Self::all`] omits.
-    #[doc(hidden)]
     pub fn overrides(&self) -> impl Iterator<Item = (&str, &Setting)> {
         self.overrides.iter().map(|(name, setting)| (name.as_str(), setting))
     }

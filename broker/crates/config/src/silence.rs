@@ -11,7 +11,6 @@ const TIMEOUT: &str = "node.silence.timeout.ms";
 impl LiveConfig {
     /// Returns how this node detects silent nodes, if it does. The default timeout never shortens one that the operator
     /// has set.
-    #[doc(hidden)]
     pub fn silence(&self) -> Option<SilenceConfig> {
         let is_set = |key: &str| self.settings().get(key).is_some();
         let precedes = |keys: [&str; 2]| is_set(TIMEOUT) || !keys.into_iter().any(is_set);

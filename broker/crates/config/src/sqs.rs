@@ -36,7 +36,6 @@ pub struct SqsConfig {
 
 impl LiveConfig {
     /// Returns `None` unless this node serves the API.
-    #[doc(hidden)]
     pub fn sqs(&self) -> Option<SqsConfig> {
         let is_broker = self.current().quorum.is_broker;
         self.with_layers(|layers| {

@@ -142,7 +142,6 @@ pub fn broker_keys() -> impl Iterator<Item = &'static Key> {
 }
 
 /// Returns the title of each subject, with its broker keys.
-#[doc(hidden)]
 pub fn broker_subjects() -> &'static [(&'static str, &'static [Key])] {
     BROKER
 }
@@ -153,7 +152,6 @@ pub fn broker_key(name: &str) -> Option<&'static Key> {
 }
 
 /// Returns whether a dynamic config belongs to its cluster, so that no backup, mirror or comparison covers it.
-#[doc(hidden)]
 pub fn is_site_key(name: &str) -> bool {
     SCOPES.iter().copied().flatten().any(|(key, scope)| *scope == RowScope::Site && *key == name)
 }

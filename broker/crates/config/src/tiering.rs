@@ -97,7 +97,6 @@ impl TopicTiering {
     }
 }
 
-#[doc(hidden)]
 impl LiveConfig {
     pub fn tiering(&self) -> TieringConfig {
         self.with_layers(|layers| {

@@ -264,7 +264,6 @@ impl ConfigValidator for TableValidator {
 }
 
 /// Returns whether a broker config holds a password.
-#[doc(hidden)]
 pub fn is_password(name: &str) -> bool {
     overrides::definition(name).is_some_and(|key| key.kind == Kind::Password)
 }

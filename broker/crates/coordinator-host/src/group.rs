@@ -455,7 +455,6 @@ impl Coordinator for GroupCoordinator {
 
 impl GroupCoordinator {
     /// Returns the groups that `keep` selects, ordered by id. The others are copied for only one shard at a time.
-    #[doc(hidden)]
     pub fn groups_where(&self, mut keep: impl FnMut(&GroupSnapshot) -> bool) -> Vec<GroupSnapshot> {
         let mut all = Vec::new();
         self.runtime.inspect(|shard| {
@@ -467,7 +466,6 @@ impl GroupCoordinator {
     }
 
     /// Counts the classic groups by state.
-    #[doc(hidden)]
     pub fn classic_group_counts(&self) -> BTreeMap<&'static str, usize> {
         let mut counts = BTreeMap::new();
         for state in ["Empty", "PreparingRebalance", "CompletingRebalance", "Stable", "Dead"] {

@@ -5,7 +5,6 @@ use std::time::Duration;
 use crate::frames::Frames;
 use crate::info::ThrottleTime;
 
-#[doc(hidden)]
 impl Frames {
     #[deprecated(note = "use `preallocate`")]
     pub fn make_room(&mut self, capacity: usize) {
@@ -18,7 +17,6 @@ impl Frames {
     }
 }
 
-#[doc(hidden)]
 impl ThrottleTime {
     #[deprecated(note = "use `request`")]
     pub fn ask(&self, time: Duration) {

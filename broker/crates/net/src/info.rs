@@ -41,7 +41,6 @@ pub struct ConnectionInfo {
     pub rest: ThrottleTime,
 }
 
-#[doc(hidden)]
 impl ConnectionInfo {
     /// Returns the values that live until the connection closes.
     pub fn extensions(&self) -> &DisconnectGuard {
@@ -59,7 +58,6 @@ impl ConnectionInfo {
     }
 
     /// Returns the client of a request with this client id, in whose name the node holds memory.
-    #[doc(hidden)]
     pub fn holder(&self, client_id: &str) -> Holder {
         let mut latest = self.extensions().peer.latest.lock();
         if !latest.is(self.login.principal(), client_id) {
@@ -167,7 +165,6 @@ impl ThrottleTime {
     }
 
     /// Takes the pending throttle time, if any.
-    #[doc(hidden)]
     pub fn take(&self) -> Option<Duration> {
         let is_pending = self.0.load(Ordering::Relaxed) > 0;
         is_pending.then(|| Duration::from_millis(self.0.swap(0, Ordering::Relaxed)))
@@ -201,7 +198,6 @@ impl DisconnectGuard {
     }
 
     /// Returns a copy of the stored value of this type.
-    #[doc(hidden)]
     pub fn get<T: Any + Clone>(&self) -> Option<T> {
         self.values.lock().iter().find_map(|value| value.downcast_ref().cloned())
     }

@@ -107,14 +107,12 @@ impl BoundListeners {
     }
 
     /// Sets the admission rules of the listener called `name`.
-    #[doc(hidden)]
     pub fn set_policy(&mut self, name: &str, policy: ListenerPolicy) {
         self.policies.insert(name.to_owned(), Arc::new(policy));
     }
 
     /// Charges connections, requests and responses to the node's pools, in place of [`NetConfig::request_budget`].
     /// `expects_nodes` says whether other nodes connect to one of these listeners.
-    #[doc(hidden)]
     pub fn set_resources(&mut self, resources: Arc<Resources>, expects_nodes: bool) {
         self.resources = Some(resources);
         self.expects_nodes = expects_nodes;
@@ -194,7 +192,6 @@ impl Server {
     }
 
     /// Returns the memory for requests in flight, which the node's other protocols share.
-    #[doc(hidden)]
     pub fn request_budget(&self) -> &MemoryBudget {
         &self.state.shared.memory.requests
     }

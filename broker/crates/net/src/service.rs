@@ -17,7 +17,6 @@ pub trait Service: Send + Sync + 'static {
     fn is_pipelined(&self, frame: &[u8]) -> bool;
 
     /// Returns whether this request needs room in the request budget even as the only one of its connection.
-    #[doc(hidden)]
     fn waits_for_memory(&self, frame: &[u8]) -> bool {
         self.is_pipelined(frame)
     }
@@ -27,7 +26,6 @@ pub trait Service: Send + Sync + 'static {
     fn call(&self, connection: &Arc<ConnectionInfo>, frame: Bytes) -> Started;
 
     /// Returns who sends a frame that starts with these bytes. After `None`, the connection asks again later.
-    #[doc(hidden)]
     fn identify(&self, _connection: &Arc<ConnectionInfo>, _frame: &[u8]) -> Option<Peer> {
         Some(Peer::Client)
     }

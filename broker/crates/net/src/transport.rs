@@ -88,7 +88,6 @@ enum Detached {
 pub struct Stream {
     inner: Connected,
     /// Set on an outgoing connection whose SASL session expires.
-    #[doc(hidden)]
     pub sasl_session: Option<Box<SaslSession>>,
 }
 
@@ -150,7 +149,6 @@ impl Transport {
     }
 
     /// Like [`Self::connect`], with a timeout for each address. Only the resolver's own timeouts limit the lookup.
-    #[doc(hidden)]
     pub async fn connect_within(&self, host: &str, port: u16, limit: Duration) -> io::Result<Stream> {
         let timed_out = |_| io::Error::new(io::ErrorKind::TimedOut, "connection attempt timed out");
         if let Self::StandIn(network) = self {
@@ -290,7 +288,6 @@ impl Stream {
     ///
     /// # Errors
     /// Fails if the connection already uses TLS.
-    #[doc(hidden)]
     pub fn into_byte_stream(self) -> io::Result<Box<dyn ByteStream>> {
         match self.inner {
             Connected::Socket(socket) => Ok(Box::new(socket)),

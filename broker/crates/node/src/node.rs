@@ -42,87 +42,52 @@ use goatq_queues::Shares;
 
 /// The state available to request handlers. Shared by `Arc`.
 pub struct Node {
-    #[doc(hidden)]
     pub id: i32,
-    #[doc(hidden)]
     pub config: Arc<LiveConfig>,
-    #[doc(hidden)]
     pub clock: Arc<dyn Clock>,
-    #[doc(hidden)]
     pub metrics: Arc<Metrics>,
-    #[doc(hidden)]
     pub health: Arc<Health>,
-    #[doc(hidden)]
     pub controller: Controller,
-    #[doc(hidden)]
     pub directories: Arc<Directories>,
-    #[doc(hidden)]
     pub partitions: Arc<PartitionRegistry>,
-    #[doc(hidden)]
     pub fetch: FetchState,
     /// The purgatory for producers and coordinators waiting for their writes to commit.
-    #[doc(hidden)]
     pub commit_purgatory: Arc<Purgatory>,
-    #[doc(hidden)]
     pub producer_ids: Arc<ProducerIds>,
-    #[doc(hidden)]
     pub groups: Arc<GroupCoordinator>,
-    #[doc(hidden)]
     pub txns: Arc<TxnCoordinator>,
-    #[doc(hidden)]
     pub share_states: Arc<ShareCoordinator>,
     /// The records acquired by share group members.
-    #[doc(hidden)]
     pub shares: Arc<Shares>,
-    #[doc(hidden)]
     pub mirrors: Arc<Mirrors>,
-    #[doc(hidden)]
     pub schemas: Arc<Schemas>,
-    #[doc(hidden)]
     pub tiering: Arc<Tiering>,
-    #[doc(hidden)]
     pub scrubber: Arc<Scrubber>,
     /// Writes transaction markers.
-    #[doc(hidden)]
     pub markers: Arc<Markers>,
     /// Sends transaction requests to other brokers.
-    #[doc(hidden)]
     pub inter_broker: Arc<InterBrokerClient>,
-    #[doc(hidden)]
     pub auto_create: AutoCreate,
     /// Bounds the large listings, such as Metadata for all topics, that are built at a time.
-    #[doc(hidden)]
     pub listing_slots: Arc<tokio::sync::Semaphore>,
-    #[doc(hidden)]
     pub applied: AppliedMetadata,
-    #[doc(hidden)]
     pub loggers: Loggers,
     /// Limits the lines that every retry of a request would log.
-    #[doc(hidden)]
     pub log_limiter: SharedLogLimiter,
-    #[doc(hidden)]
     pub offload: Offload,
     /// Bounds the large batches that are decompressed at a time.
-    #[doc(hidden)]
     pub decompression_lock: Arc<DecompressionSlots>,
-    #[doc(hidden)]
     pub audit: Arc<AuditLog>,
-    #[doc(hidden)]
     pub certificates: Arc<Certificates>,
     /// Leaders suspected to be down, regardless of the metadata.
-    #[doc(hidden)]
     pub lost_brokers: LostBrokers,
     /// Replication throttles.
-    #[doc(hidden)]
     pub throttles: Arc<Throttles>,
     /// Client quotas.
-    #[doc(hidden)]
     pub quotas: Arc<ClientQuotas>,
     /// The ACL authorizer; `None` allows everything.
-    #[doc(hidden)]
     pub access: Option<Arc<Authorizer>>,
     /// Authenticates clients.
-    #[doc(hidden)]
     pub sasl: Arc<SaslServer>,
 }
 
@@ -162,7 +127,6 @@ impl Node {
     ///
     /// # Errors
     /// See [`SubmitError`].
-    #[doc(hidden)]
     pub async fn submit<C: LeaderRequest>(&self, command: C) -> Result<C::Answer, SubmitError> {
         let response = self.controller.submit(command).await?;
         self.applied.wait_for(self.controller.image().applied_index).await;
@@ -170,7 +134,6 @@ impl Node {
     }
 
     /// See [`fencing::is_fenced_unaware`].
-    #[doc(hidden)]
     pub fn is_fenced_unaware(&self) -> bool {
         fencing::is_fenced_unaware(self.id, &self.controller, &self.applied)
     }

@@ -135,7 +135,6 @@ impl Partition {
     ///
     /// # Errors
     /// The producer is new to this partition, and its client has no room.
-    #[doc(hidden)]
     pub fn admit_producer(&self, header: &BatchHeader, holder: impl FnOnce() -> Holder) -> Result<(), Exhausted> {
         let may_append = header.has_producer_id() && self.is_leader();
         if !may_append || self.log().producer(header.producer_id).is_some() {
@@ -145,7 +144,6 @@ impl Partition {
     }
 
     /// Frees the verification guards, sequence gaps and inherited batches of producers that no longer retry.
-    #[doc(hidden)]
     pub fn expire_producer_notes(&self) {
         self.verification_guards.lock().expire(&self.memory);
         self.sequence_gaps.lock().expire(&self.memory);
@@ -296,7 +294,6 @@ impl Partition {
     /// Like [`Self::wait_committed`] with `all_in_sync`, else like [`Self::wait_durable`], but also fails when the disk
     /// of a replicated partition stalls. The producer must then look for the new leader, of which this node may not
     /// learn before the disk is back.
-    #[doc(hidden)]
     pub async fn wait_acknowledged(
         &self,
         all_in_sync: bool,
@@ -311,7 +308,6 @@ impl Partition {
     }
 
     /// Wakes the callers of [`Self::wait_acknowledged`], without taking the partition's locks.
-    #[doc(hidden)]
     pub fn nudge_producers(&self) {
         self.high_watermark.nudge();
         self.durable.nudge();

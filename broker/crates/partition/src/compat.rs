@@ -15,7 +15,6 @@ use crate::replication::leader::{Effects, IsrProposal, IsrResponse, Leader};
 use crate::validate::{AppendTime, ValidationMode};
 use crate::{AppendError, Appended, ClientAppend, LastAppend, Partition, PartitionReadError};
 
-#[doc(hidden)]
 impl FetchState {
     #[deprecated(note = "use `watcher_count`")]
     pub fn places(&self) -> usize {
@@ -46,7 +45,6 @@ impl Partition {
     }
 }
 
-#[doc(hidden)]
 impl Partition {
     pub fn append_client(
         &self,
@@ -126,7 +124,6 @@ impl Partition {
     }
 }
 
-#[doc(hidden)]
 impl Follower {
     #[deprecated(note = "use `on_rejection`")]
     pub fn on_objection(
@@ -140,7 +137,6 @@ impl Follower {
     }
 }
 
-#[doc(hidden)]
 impl Leader {
     #[deprecated(note = "use `on_isr_response`")]
     pub fn on_isr_answer(&mut self, sent: &IsrProposal, response: IsrResponse) -> Effects {

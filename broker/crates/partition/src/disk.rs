@@ -47,7 +47,6 @@ impl IsrSummary {
     }
 }
 
-#[doc(hidden)]
 impl Partition {
     /// See [`can_store`]. For a while after a stall, a replica takes records only if the partition needs it.
     pub fn can_store(&self) -> bool {
@@ -61,7 +60,6 @@ impl Partition {
 
     /// Returns the followers that have told this leader that they cannot store records, or `None` if the leader's lock
     /// is taken.
-    #[doc(hidden)]
     pub fn declining_followers(&self) -> Option<Vec<i32>> {
         Some(self.leader.try_lock()?.iter().flat_map(Leader::declining).collect())
     }

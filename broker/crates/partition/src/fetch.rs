@@ -44,18 +44,14 @@ pub struct FetchLimits {
 #[derive(Debug)]
 pub struct FetchState {
     /// `fetch.max.bytes`.
-    #[doc(hidden)]
     pub max_bytes: usize,
     /// Charged for records from when they are loaded until they are written to the socket.
-    #[doc(hidden)]
     pub budget: MemoryBudget,
     follower_budget: Option<MemoryBudget>,
     follower_purgatory: Arc<Purgatory>,
     /// The purgatory for delayed fetches.
-    #[doc(hidden)]
     pub purgatory: Arc<Purgatory>,
     /// Cancelled at shutdown, which completes delayed fetches with the data available.
-    #[doc(hidden)]
     pub stopping: CancellationToken,
     /// A session's id selects its shard. The last [`FOLLOWER_SHARDS`] are for followers only.
     shards: Vec<TimedMutex<Sessions>>,
@@ -78,7 +74,6 @@ impl FetchState {
     }
 
     /// Like [`Self::new`], but divides the sessions and their limits among this many locks.
-    #[doc(hidden)]
     pub fn sharded(limits: FetchLimits, shards: usize, seed: [u8; 32]) -> Self {
         let resources = Resources::default();
         resources.pool(Resource::Responses).set_limit(limits.response_memory);
@@ -86,7 +81,6 @@ impl FetchState {
     }
 
     /// Like [`Self::sharded`], with the memory of a node's pools.
-    #[doc(hidden)]
     pub fn of_node(
         limits: &FetchLimits,
         shards: usize,
@@ -132,7 +126,6 @@ impl FetchState {
     }
 
     /// Returns the budget for the records in a response.
-    #[doc(hidden)]
     pub fn response_budget(&self, is_follower: bool, holder: &Holder) -> MemoryBudget {
         match &self.follower_budget {
             _ if !is_follower => self.budget.for_holder(holder),
@@ -142,7 +135,6 @@ impl FetchState {
         }
     }
 
-    #[doc(hidden)]
     pub fn purgatory_of(&self, is_follower: bool) -> &Arc<Purgatory> {
         if is_follower { &self.follower_purgatory } else { &self.purgatory }
     }
@@ -159,7 +151,6 @@ impl FetchState {
     }
 
     /// Evicts consumers' sessions if other state needs their memory.
-    #[doc(hidden)]
     pub fn shrink_sessions(&self, now: Duration) {
         self.shards.iter().for_each(|shard| shard.lock().cache.shrink(now));
     }
@@ -198,27 +189,22 @@ impl FetchState {
     }
 
     /// Adds to the partition poll count.
-    #[doc(hidden)]
     pub fn record_polls(&self, partitions: u64) {
         self.partition_polls.fetch_add(partitions, Ordering::Relaxed);
     }
 
-    #[doc(hidden)]
     pub fn begin(&self, request: SessionRequest, now: Duration) -> Result<FetchContext<Watch>, SessionError> {
         self.shard(request.id).cache.begin(request, now)
     }
 
-    #[doc(hidden)]
     pub fn wake_all_every(&self, interval: Duration, session_id: i32, now: Duration) {
         self.shard(session_id).cache.wake_all_every(interval, session_id, now);
     }
 
-    #[doc(hidden)]
     pub fn wake(&self, kind: Kind, indexes: Vec<u64>) -> Option<Vec<SessionPartition>> {
         self.shard_of(kind).cache.wake(kind, indexes)
     }
 
-    #[doc(hidden)]
     pub fn finish(
         &self,
         kind: Kind,
@@ -229,7 +215,6 @@ impl FetchState {
         self.finish_for(Owner::default(), kind, results, watch, now)
     }
 
-    #[doc(hidden)]
     pub fn finish_for(
         &self,
         owner: Owner,

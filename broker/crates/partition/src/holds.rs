@@ -48,7 +48,6 @@ impl Hold {
     }
 }
 
-#[doc(hidden)]
 impl Partition {
     /// Begins or renews the hold of a backup.
     pub fn hold(&self, backup: Uuid, now: Duration) {
@@ -102,14 +101,12 @@ impl Partition {
     }
 
     /// Call it whenever the topic's config is set.
-    #[doc(hidden)]
     pub fn record_tombstone_retention(&self, now_ms: i64) {
         let current = self.config().log.delete_retention_ms;
         let known = &mut self.holds.lock().tombstone_retention;
         *known = known.filter(|(value, _)| *value == current).or(Some((current, now_ms)));
     }
 
-    #[doc(hidden)]
     pub fn tombstone_retention_since_ms(&self) -> i64 {
         self.holds.lock().tombstone_retention.map_or(i64::MAX, |(_, since_ms)| since_ms)
     }

@@ -78,7 +78,6 @@ impl Partition {
     }
 
     /// Like [`Self::assign`], with any commit rule.
-    #[doc(hidden)]
     pub fn assign_with(&self, assignment: Assignment<'_>, rule: CommitRule, now: Duration) {
         let mut follower = self.follower.lock();
         let mut leader = self.leader.lock();
@@ -165,7 +164,6 @@ impl Partition {
 
     /// Carries out a deletion that this replica has missed, if it is about to lead. A follower's log may have diverged,
     /// so it waits for its leader's offset. Call before [`Self::assign`].
-    #[doc(hidden)]
     pub fn adopt_log_start(&self, start: LogStart, assignment: &Assignment<'_>) {
         let LogStart { offset, leader_epoch } = start;
         if assignment.leader != self.context.node_id || assignment.leader_epoch <= self.leader_epoch() {
@@ -187,7 +185,6 @@ impl Partition {
     }
 
     /// Returns `min.insync.replicas`, or what the durability needs if that is more.
-    #[doc(hidden)]
     pub fn min_in_sync(&self) -> usize {
         let min_needed = self.isr_summary.lock().min_needed;
         self.config().min_insync_replicas.max(min_needed)
@@ -291,7 +288,6 @@ impl Partition {
     ///
     /// # Errors
     /// See [`Self::check_leader`].
-    #[doc(hidden)]
     pub async fn while_leading<T>(&self, client_epoch: i32, lookup: impl Future<Output = T>) -> Result<T, LeaderError> {
         let epoch = self.leader_epoch();
         self.check_leader(client_epoch)?;
@@ -301,7 +297,6 @@ impl Partition {
     }
 
     /// Returns the high watermark while this node leads in `leader_epoch`. Later it may cover another leader's records.
-    #[doc(hidden)]
     pub fn high_watermark_in(&self, leader_epoch: i32) -> Option<i64> {
         let high_watermark = self.high_watermark();
         self.leads_in(leader_epoch).then_some(high_watermark)
@@ -323,7 +318,6 @@ impl Partition {
     }
 
     /// Like [`Self::on_follower_fetch`], for a fetch offset that may be above the acknowledged one.
-    #[doc(hidden)]
     pub fn on_follower_fetch_from(
         &self,
         FetchOrigin { fetch_offset, leader_epoch, declines_records }: FetchOrigin,
@@ -349,7 +343,6 @@ impl Partition {
     }
 
     /// Handles a follower's report of a hung disk, log or link, unless it is meant for another leader epoch.
-    #[doc(hidden)]
     pub fn on_stalled_follower(&self, node: i32, leader_epoch: i32) {
         if self.is_blocked() {
             return;

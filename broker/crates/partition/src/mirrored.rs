@@ -13,7 +13,6 @@ use crate::fetch::planner::Isolation;
 use crate::replication::leader::Leader;
 use crate::{AppendError, AppendPermit, InternalAppendError, Partition, PartitionReadError};
 
-#[doc(hidden)]
 impl Partition {
     /// Returns whether the topic is mirrored and not promoted.
     pub fn is_mirrored(&self) -> bool {
@@ -30,7 +29,6 @@ impl Partition {
     ///
     /// # Errors
     /// The disk lacks room. The replica neither leads nor follows, and must not be assigned until a retry succeeds.
-    #[doc(hidden)]
     pub fn rewind(&self, Rewind { leader_epoch, offset }: Rewind) -> Result<(), LogError> {
         if self.leader_epoch() >= leader_epoch {
             return Ok(());

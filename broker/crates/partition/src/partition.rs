@@ -143,7 +143,6 @@ pub struct Partition {
     pub(crate) deposed_at: Mutex<Duration>,
     /// Whether only a mirror may append.
     pub(crate) mirrored: AtomicBool,
-    #[doc(hidden)]
     pub tier: tiered::Tier,
     pub(crate) holds: Mutex<holds::Holds>,
     pub(crate) failed: AtomicBool,
@@ -168,7 +167,6 @@ pub struct Partition {
     /// Never advanced. Its waiters are woken when a follower's log start offset changes.
     pub(crate) log_starts: Arc<OffsetGate>,
     /// Limits the lines that every retry of a request or task would log for this partition.
-    #[doc(hidden)]
     pub log_limiter: SharedLogLimiter,
 }
 
@@ -247,18 +245,15 @@ impl Partition {
     }
 
     /// Returns whether the topic is deleted but recoverable. The partition is then replicated, but hidden from clients.
-    #[doc(hidden)]
     pub fn is_deleted(&self) -> bool {
         topic_name::is_hidden(self.topic())
     }
 
     /// Returns what the records of producers must pass.
-    #[doc(hidden)]
     pub fn schema_validation(&self) -> Option<SchemaValidation> {
         *self.schema_validation.read()
     }
 
-    #[doc(hidden)]
     pub fn set_schema_validation(&self, validation: Option<SchemaValidation>) {
         *self.schema_validation.write() = validation;
     }
@@ -276,7 +271,6 @@ impl Partition {
 
     /// Advances the log start offset for DeleteRecords. Like an append, it waits for [`Self::replace_log`], so that the
     /// caller saves the offset in the directory that a restart will use.
-    #[doc(hidden)]
     pub fn advance_start_offset(&self, offset: i64) -> Result<i64, LogError> {
         let _appends = self.appends.lock();
         let _leader = self.leader.lock();
@@ -297,7 +291,6 @@ impl Partition {
     }
 
     /// Raises `min.insync.replicas` to at least this value.
-    #[doc(hidden)]
     pub fn raise_min_insync(&self, min_insync_replicas: usize) {
         let config = self.config();
         if config.min_insync_replicas < min_insync_replicas {
@@ -311,7 +304,6 @@ impl Partition {
     }
 
     /// Adds the node's counters, for which the released [`PartitionContext`] has no field.
-    #[doc(hidden)]
     pub fn set_majority_counts(&self, counts: Arc<MajorityCounts>) {
         self.majority_counts.get_or_init(|| counts);
     }
@@ -348,7 +340,6 @@ impl Partition {
     }
 
     /// Returns the high watermark for a checkpoint. A log that reopens without the records below it counts as damaged.
-    #[doc(hidden)]
     pub fn durable_high_watermark(&self) -> i64 {
         self.high_watermark().min(self.log().durable_end())
     }
@@ -367,7 +358,6 @@ impl Partition {
 
     /// Returns the other replicas known to have all committed records: the leader or, on the leader, its in-sync
     /// followers.
-    #[doc(hidden)]
     pub fn others_in_sync(&self) -> Vec<i32> {
         match self.leader.lock().as_ref() {
             Some(leader) => leader.isr().iter().copied().filter(|id| *id != self.context.node_id).collect(),

@@ -116,7 +116,6 @@ enum Grant {
     LacksRoom,
 }
 
-#[doc(hidden)]
 impl Partition {
     /// Returns a permit, or `None` if the writer would have to wait. Fails if the disk is stalled.
     pub fn try_permit(self: &Arc<Self>, writer: Writer) -> Result<Option<AppendPermit>, AppendError> {

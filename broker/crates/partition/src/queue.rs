@@ -70,7 +70,6 @@ fn transaction(header: &BatchHeader) -> Option<i64> {
     header.is_transactional().then_some(header.producer_id)
 }
 
-#[doc(hidden)]
 impl Partition {
     /// Returns the topic's queue settings, or `None` unless it has `queue.enable`.
     pub fn queue_config(&self) -> Option<TopicQueue> {

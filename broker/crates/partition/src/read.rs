@@ -136,7 +136,6 @@ impl Partition {
     ///
     /// # Errors
     /// The offset is out of range if `isolation` does not show it, or if `leader_epoch` has ended.
-    #[doc(hidden)]
     pub fn read_batches(
         &self,
         leader_epoch: i32,

@@ -54,12 +54,10 @@ struct Topics {
 
 impl PartitionRegistry {
     /// Keeps the cleaner from starting on any log while a backup reads compacted ones.
-    #[doc(hidden)]
     pub fn pause_compaction(&self, until: Duration) {
         *self.compaction_paused_until.write() = until;
     }
 
-    #[doc(hidden)]
     pub fn is_compaction_paused(&self, now: Duration) -> bool {
         now < *self.compaction_paused_until.read()
     }
@@ -70,7 +68,6 @@ impl PartitionRegistry {
         if is_hidden(name) { None } else { Some(found) }
     }
 
-    #[doc(hidden)]
     pub fn any_topic(&self, name: &str) -> Option<Arc<TopicPartitions>> {
         self.topics.read().by_name.get(name).cloned()
     }
@@ -80,7 +77,6 @@ impl PartitionRegistry {
         self.any_topic_by_id(id).filter(|topic| !is_hidden(&topic.name))
     }
 
-    #[doc(hidden)]
     pub fn any_topic_by_id(&self, id: Uuid) -> Option<Arc<TopicPartitions>> {
         self.topics.read().by_id.get(&id).cloned()
     }
@@ -91,7 +87,6 @@ impl PartitionRegistry {
         if is_hidden(topic) { None } else { Some(found) }
     }
 
-    #[doc(hidden)]
     pub fn any_by_name(&self, topic: &str, index: i32) -> Option<Arc<Partition>> {
         self.topics.read().by_name.get(topic)?.get(index).cloned()
     }
@@ -101,7 +96,6 @@ impl PartitionRegistry {
         self.any_by_id(topic_id, index).filter(|partition| !partition.is_deleted())
     }
 
-    #[doc(hidden)]
     pub fn any_by_id(&self, topic_id: Uuid, index: i32) -> Option<Arc<Partition>> {
         self.topics.read().by_id.get(&topic_id)?.get(index).cloned()
     }
@@ -112,7 +106,6 @@ impl PartitionRegistry {
     }
 
     /// Like [`Self::all`], without a copy. For timers.
-    #[doc(hidden)]
     pub fn snapshot(&self) -> Arc<[Arc<Partition>]> {
         let (sorted, mut topics) = {
             let topics = self.topics.read();

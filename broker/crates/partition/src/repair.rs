@@ -81,7 +81,6 @@ impl Partition {
     }
 
     /// Lets the next report start a repair task.
-    #[doc(hidden)]
     pub fn finish_repair(&self) {
         self.repair.is_reported.store(false, Ordering::Release);
     }
@@ -113,7 +112,6 @@ impl Partition {
     }
 }
 
-#[doc(hidden)]
 impl Partition {
     /// Identifies the batches from `offset` on.
     pub fn end_from(&self, offset: i64) -> LogEnd {

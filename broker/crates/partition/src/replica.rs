@@ -64,7 +64,6 @@ impl Partition {
 
     /// Like [`Self::next_fetch`], but also while the log syncs, and with its durable end offset. An error tells the
     /// caller to ask again soon.
-    #[doc(hidden)]
     pub fn try_next_fetch(&self, now: Duration) -> Result<Option<(FetchPosition, i64)>, WouldBlock> {
         if self.is_failed() || self.is_blocked() || (self.has_undurable() && !self.can_sync(now)) {
             return Ok(None);
@@ -87,13 +86,11 @@ impl Partition {
     }
 
     /// Records that a consumer fetches from this follower.
-    #[doc(hidden)]
     pub fn record_follower_read(&self) {
         self.has_follower_reads.store(true, Ordering::Relaxed);
     }
 
     /// Returns whether a consumer has fetched from this follower in the current leader epoch.
-    #[doc(hidden)]
     pub fn has_follower_reads(&self) -> bool {
         self.has_follower_reads.load(Ordering::Relaxed)
     }
@@ -132,7 +129,6 @@ impl Partition {
     }
 
     /// Like [`Self::on_leader_records`], for a network thread.
-    #[doc(hidden)]
     pub fn try_on_leader_records(
         &self,
         requested: &FetchPosition,
@@ -233,7 +229,6 @@ impl Partition {
     /// below `start` restarts there. If the object store has the records before `start`, the log restarts after their
     /// segment, with its producers and without the batches. Returns false while those producers are loading, if this
     /// replica leads, or if its log has changed. Blocks.
-    #[doc(hidden)]
     pub fn append_restored(
         &self,
         end: i64,
@@ -366,7 +361,6 @@ impl Partition {
 
     /// Replaces the end of the log with another replica's batches, which must include its committed records. Returns
     /// false if this replica leads, has no room, or has changed. Blocks.
-    #[doc(hidden)]
     pub fn replace_end(&self, end: &LogEnd, batches: Vec<Batch>, now_ms: i64) -> Result<bool, ReplicaAppendError> {
         let _follower = self.follower.lock();
         let log = self.log();
@@ -460,13 +454,11 @@ impl Partition {
     }
 
     /// Like [`Self::wait_all_durable`], for the records below `offset`.
-    #[doc(hidden)]
     pub async fn wait_durable_below(&self, offset: i64) {
         self.durable.pass(offset.min(self.log().log_end_offset()), self.context.commits.reserve()).await;
     }
 
     /// Halts the partition because the leader lacks these committed records, unless the dispute is outdated.
-    #[doc(hidden)]
     pub fn refuse_truncation(&self, disputed: &LogEnd) {
         let offset = disputed.offsets.start;
         if self.end_from(offset) == *disputed {

@@ -22,7 +22,6 @@ impl Drop for AnnouncedSwitch<'_> {
     }
 }
 
-#[doc(hidden)]
 impl Partition {
     /// Holds back new writers, and waits for the others. Keep the result until [`Self::replace_log`] returns.
     pub async fn announce_switch(&self) -> AnnouncedSwitch<'_> {

@@ -48,7 +48,6 @@ impl From<ObjectError> for PartitionReadError {
     }
 }
 
-#[doc(hidden)]
 impl Partition {
     /// Returns the remote log if tiered storage is, or has been, enabled.
     pub fn remote(&self) -> Option<Arc<RemoteLog>> {

@@ -136,7 +136,6 @@ impl Partition {
     }
 
     /// Whether this partition has seen a later epoch of the producer.
-    #[doc(hidden)]
     pub fn is_producer_fenced(&self, producer: ProducerEpoch) -> bool {
         self.log().producer(producer.id).is_some_and(|known| known.producer_epoch > producer.epoch)
     }

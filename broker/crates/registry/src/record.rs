@@ -193,7 +193,6 @@ impl SchemaValue {
 
 impl Record {
     /// Returns whether the record adds a Protobuf schema that is too long for release 0.3 to parse.
-    #[doc(hidden)]
     pub fn adds_large_schema(&self) -> bool {
         let value = self.value.as_deref().filter(|value| value.len() > MAX_SCHEMA_BYTES);
         value.and_then(|value| serde_json::from_slice::<SchemaValue>(value).ok()).is_some_and(|value| {

@@ -21,7 +21,6 @@ pub struct Charge {
     overdraft: Option<OwnedSemaphorePermit>,
 }
 
-#[doc(hidden)]
 impl MemoryBudget {
     /// Creates a budget that follows the pool's limit and order.
     pub fn of(pool: &Pool) -> Self {
@@ -135,12 +134,10 @@ impl Charge {
         self.lease.bytes()
     }
 
-    #[doc(hidden)]
     pub fn lease(&self) -> &Lease {
         &self.lease
     }
 
-    #[doc(hidden)]
     pub fn lease_mut(&mut self) -> &mut Lease {
         &mut self.lease
     }

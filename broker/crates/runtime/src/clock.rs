@@ -17,32 +17,27 @@ pub trait Clock: Send + Sync + 'static {
 
     /// Returns the time that decides whether data is old enough to delete. On a node in a cluster, that requires that
     /// most nodes' clocks agree. If this node's does not, it is the earlier of its time and theirs.
-    #[doc(hidden)]
     fn deletion_ms(&self) -> Option<i64> {
         Some(self.wall_ms())
     }
 
     /// Returns how far [`Self::deletion_ms`] is behind [`Self::wall_ms`].
-    #[doc(hidden)]
     fn deletion_delay_ms(&self) -> Option<i64> {
         self.deletion_ms().map(|_| 0)
     }
 
     /// Like [`Self::deletion_ms`], but if no majority agrees, returns the time that all nodes' clocks have reached.
-    #[doc(hidden)]
     fn retention_ms(&self) -> Option<i64> {
         self.deletion_ms()
     }
 
     /// Returns the machine's wall time, whatever the other nodes say. A client's time is valid if it fits this one or
     /// [`Self::wall_ms`]: when all clocks jump, as after a resume, the nodes need a moment to agree again.
-    #[doc(hidden)]
     fn unchecked_ms(&self) -> i64 {
         self.wall_ms()
     }
 
     /// Returns false on a node that has started and has yet to compare its clock with the others'.
-    #[doc(hidden)]
     fn is_compared(&self) -> bool {
         true
     }

@@ -10,7 +10,6 @@ use crate::purgatory::{OffsetGate, Purgatory};
 use crate::telemetry::metrics::requests::RequestMetrics;
 use crate::throttle::Throttle;
 
-#[doc(hidden)]
 impl Purgatory {
     #[deprecated(note = "use `watchers`")]
     pub fn places(&self) -> usize {
@@ -23,7 +22,6 @@ impl Purgatory {
     }
 }
 
-#[doc(hidden)]
 impl Watch {
     #[deprecated(note = "use `register`")]
     pub fn place(&mut self, tag: u64, gate: &Arc<OffsetGate>, target: i64, purgatory: &Arc<Purgatory>) -> Watched {
@@ -36,7 +34,6 @@ impl Watch {
     }
 }
 
-#[doc(hidden)]
 impl Throttle {
     #[deprecated(note = "use `throttle_time`")]
     pub fn rest(&self, now: Duration) -> Duration {
@@ -44,7 +41,6 @@ impl Throttle {
     }
 }
 
-#[doc(hidden)]
 impl RequestMetrics {
     #[deprecated(note = "use `record_completed`")]
     pub fn answered(&self, key: ApiKey, version: i16, local: Duration, remote: Duration) {

@@ -83,7 +83,6 @@ impl Purgatory {
     }
 
     /// Returns the purgatory for the node's own tasks, which clients cannot fill. Those tasks bound their number.
-    #[doc(hidden)]
     pub fn reserve(self: &Arc<Self>) -> &Arc<Self> {
         self.reserve.as_ref().unwrap_or(self)
     }

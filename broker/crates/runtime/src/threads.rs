@@ -12,7 +12,6 @@
 pub mod activity;
 pub mod background;
 pub mod commit;
-#[doc(hidden)]
 pub mod heap;
 pub mod offload;
 pub mod outside;

@@ -72,14 +72,12 @@ impl Throttle {
     }
 
     /// Returns the rate per second that a client's quota is compared with.
-    #[doc(hidden)]
     pub fn client_rate(&self, now: Duration) -> f64 {
         let (bytes, period_ms) = self.client_usage(now);
         bytes as f64 * 1000.0 / period_ms.max(1) as f64
     }
 
     /// Returns the sum of all unexpired windows.
-    #[doc(hidden)]
     pub fn total(&self, now: Duration) -> u64 {
         self.counted(now).map_or(0, |(_, bytes)| bytes)
     }

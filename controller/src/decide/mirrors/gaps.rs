@@ -114,7 +114,6 @@ impl fmt::Display for Gaps {
 
 /// A change to the gaps of one partition.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum GapChange {
     /// Adds these gaps, and creates the partition's entry even if there are none.
     Add(Gaps),

@@ -19,7 +19,6 @@ type Values = BTreeMap<String, String>;
 
 /// Replaces the values of one resource, unless they have changed meanwhile. `Debug` hides them.
 #[derive(Clone, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct SettingChange {
     /// The resource.
     pub resource: ConfigResource,

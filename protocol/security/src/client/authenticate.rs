@@ -58,7 +58,6 @@ impl ClientSecurity {
 
     /// Waits until there is a valid bearer token, if the mechanism needs one. A broker limits the time for a login, so
     /// a command calls this before it connects.
-    #[doc(hidden)]
     pub async fn await_token(&self) -> Result<(), SaslError> {
         let Some(credentials) = &self.sasl else { return Ok(()) };
         credentials.prepare(None).await

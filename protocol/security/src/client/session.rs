@@ -27,7 +27,6 @@ impl Renewal {
 
 impl ClientSecurity {
     /// Like [`Self::authenticate`], but returns when to repeat the call. A renewal passes the `previous` result.
-    #[doc(hidden)]
     pub async fn open_session(
         &self,
         channel: &mut impl RequestChannel,

@@ -6,7 +6,6 @@ mod source;
 mod validator;
 
 pub(super) use source::{Token, TokenSource};
-#[doc(hidden)]
 pub use validator::InvalidToken;
 pub use validator::{TokenValidator, ValidToken};
 

@@ -85,7 +85,6 @@ pub fn trusted_certificates(properties: &Properties) -> Result<Vec<CertificateDe
 ///
 /// # Errors
 /// Names the setting that is wrong.
-#[doc(hidden)]
 pub fn https_config(properties: &Properties, trusted: Certificates) -> Result<ClientConfig, TlsError> {
     let inputs = Inputs::read(properties)?;
     configure(&inputs, store::identity(&inputs)?, |provider| Trust::with_any_issuer(trusted, provider))

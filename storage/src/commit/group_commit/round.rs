@@ -43,7 +43,6 @@ struct Round {
 impl GroupCommit {
     /// Reports how long each round and each file commit takes to make its logs durable. Only the first call has an
     /// effect.
-    #[doc(hidden)]
     pub fn observe_flushes(&self, observer: impl Fn(Duration) + Send + Sync + 'static) {
         self.shared.flush_observer.get_or_init(|| Box::new(observer));
     }
@@ -73,7 +72,6 @@ impl GroupCommit {
     }
 
     /// Keeps a slot of the journal free for the rounds of [`GroupCommit::run`], until they end.
-    #[doc(hidden)]
     pub async fn run_slots(&self) {
         let Some(journal) = self.journal() else { return };
         loop {

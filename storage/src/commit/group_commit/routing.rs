@@ -76,7 +76,6 @@ impl Shared {
     }
 }
 
-#[doc(hidden)]
 impl GroupCommit {
     /// Returns whether small commits skip the journal.
     pub fn is_short_of_bandwidth(&self) -> bool {

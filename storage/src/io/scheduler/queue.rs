@@ -19,7 +19,6 @@ const MIN_COST_BYTES: u64 = 64 << 10;
 
 /// Whom an operation serves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum IoClass {
     /// Writes that producers wait for. All other classes are bulk I/O.
     Commit,

@@ -65,7 +65,6 @@ impl Bandwidth {
     }
 }
 
-#[doc(hidden)]
 impl SimDisk {
     /// Limits the rate of writes. With a limit, asynchronous syncs and direct writes wait for [`SimDisk::advance`].
     pub fn set_bandwidth(&self, bytes_per_second: Option<u64>) {

@@ -5,7 +5,6 @@ use std::{io, ops::Range, path::Path};
 
 use super::{SimDisk, find_file, node::FileNode, sparse::SparseBytes};
 
-#[doc(hidden)]
 impl SimDisk {
     /// Returns a file's content without counting a read. Fails with `EIO` if any part is unreadable.
     pub fn inspect(&self, path: &Path) -> io::Result<Vec<u8>> {

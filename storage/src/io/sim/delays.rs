@@ -52,7 +52,6 @@ pub async fn run_job<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stati
 
 impl SimDisk {
     /// Returns whether both handles belong to one disk and one process incarnation.
-    #[doc(hidden)]
     pub fn is_same(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.shared, &other.shared) && self.incarnation == other.incarnation
     }

@@ -68,7 +68,6 @@ impl Log {
     }
 
     /// Returns how far the oldest cleanable segment is past `max.compaction.lag.ms`, or 0. Blocks.
-    #[doc(hidden)]
     pub fn compaction_delay_ms(&self, now_ms: i64, high_watermark: i64) -> i64 {
         let config = self.config();
         let limit = now_ms.saturating_sub(config.max_compaction_lag_ms);
@@ -83,7 +82,6 @@ impl Log {
     /// Returns whether records from `offset` on may have replaced earlier ones, which a truncation there would not
     /// bring back. Only the batches tell, because the log may be the copy of a compacted one. The result holds under
     /// [`Self::hold_compaction`]. Blocks.
-    #[doc(hidden)]
     pub fn may_lose_values_at(&self, offset: i64) -> bool {
         let is_compacted = self.config().cleanup_policy.compact || offset < self.first_dirty_offset();
         is_compacted && !self.has_all_records_below(offset).unwrap_or(false)
@@ -177,7 +175,6 @@ impl Log {
 
     /// Like [`Self::compact_within`], at a time that may be `delay_ms` behind. New delete horizons are that much later,
     /// so they still hold once the clock is corrected. With `None`, no tombstone or transaction marker expires.
-    #[doc(hidden)]
     pub fn compact_delayed(
         &self,
         options: CompactOptions<'_>,

@@ -148,7 +148,6 @@ impl Log {
 
     /// Returns the end of the sealed segments that are older than `lag_ms`, or that `lag_bytes` follow. A negative
     /// limit does not apply. A segment from the future counts too, so that it holds up no later one. Blocks.
-    #[doc(hidden)]
     pub fn lagged_end(&self, lag_ms: i64, lag_bytes: i64, now_ms: i64) -> Result<i64, LogError> {
         let view = self.retention_view()?;
         let is_due = |index, following_bytes| {

@@ -35,7 +35,6 @@ impl Log {
     }
 
     /// As [`Self::save_before_truncation`], for records that must stay until an operator removes them.
-    #[doc(hidden)]
     pub fn save_diverged(self: &Arc<Self>, offset: i64) -> io::Result<Option<PathBuf>> {
         // The caller retries. A copy that cannot finish would take the free space from other partitions each time.
         if !self.health().has_space_for(self.size())

@@ -15,7 +15,6 @@ use crate::log::{Compacted, Log};
 use crate::segment::relative;
 
 /// The options of [`Log::thin`].
-#[non_exhaustive]
 pub struct Thinning<'a> {
     /// Whether a record stays. Transaction markers always do.
     pub keeps: &'a dyn Fn(&RecordView) -> bool,

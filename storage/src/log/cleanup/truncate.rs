@@ -169,7 +169,6 @@ impl Log {
 
     /// Like [`Self::restart_with_producers`], if the records from `offset` on are lost. The markers of the open
     /// transactions are among them, so those transactions count as ended. Blocks.
-    #[doc(hidden)]
     pub fn restart_without_markers(&self, offset: i64, producer_snapshot: &[u8]) -> Result<(), LogError> {
         let mut producers = snapshot::decode(producer_snapshot).map_err(io::Error::other)?;
         producers.forget_transactions();
@@ -177,7 +176,6 @@ impl Log {
     }
 
     /// Returns how often the log has been emptied since it was opened. Its new records may be compacted differently.
-    #[doc(hidden)]
     pub fn restart_count(&self) -> usize {
         self.restarts.load(Ordering::Acquire)
     }

@@ -82,7 +82,6 @@ fn pass_damage(cursor: &mut Cursor) -> io::Result<Option<i64>> {
 impl Log {
     /// Inspects the suspect segments, and seals the active one if it is damaged. Returns the offsets of the damaged
     /// segments. Blocks.
-    #[doc(hidden)]
     pub fn inspect(&self, now_ms: i64) -> Result<Vec<Range<i64>>, LogError> {
         let segments: Vec<_> = self.state.lock().segments().cloned().collect();
         for segment in segments.iter().filter(|segment| segment.condition.lock().is_suspect) {
@@ -106,7 +105,6 @@ impl Log {
     }
 
     /// Seals and checkpoints the segment with this offset. Returns its offsets, unless it is gone. Blocks.
-    #[doc(hidden)]
     pub fn seal_for_repair(&self, offset: i64, now_ms: i64) -> Result<Option<Range<i64>>, LogError> {
         let offsets = {
             let _structure = self.structure.lock();

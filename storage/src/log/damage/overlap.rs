@@ -17,7 +17,6 @@ use crate::segment::cursor::{Cursor, Expected, FULL_SCAN_WINDOW, ScanError};
 impl Log {
     /// Sets aside the segments that an earlier one covers. Call it before [`Self::inspect`], which would take them for
     /// damage. Blocks.
-    #[doc(hidden)]
     pub fn set_aside_covered(&self) -> Result<(), LogError> {
         if !self.is_damaged() {
             return Ok(());

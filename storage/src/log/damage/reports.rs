@@ -20,7 +20,6 @@ const MAX_REPORTS: usize = 64;
 
 /// What happened to the offsets of a report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum LossKind {
     /// Intact batches of the segment at the first offset had no place in the log.
     SetAside,
@@ -130,7 +129,6 @@ pub(in crate::log) fn withdraw_jumps(disk: &dyn Disk, dir: &Path) -> io::Result<
     Ok(())
 }
 
-#[doc(hidden)]
 impl Log {
     /// Returns the reports that no operator has acknowledged. Waits for no disk.
     pub fn loss_reports(&self) -> Vec<LossReport> {

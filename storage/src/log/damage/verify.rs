@@ -15,7 +15,6 @@ use crate::segment::reader::to_read_error;
 
 /// The result of [`Log::verify`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Verified {
     /// The offset at which to continue.
     pub next_offset: i64,
@@ -30,7 +29,6 @@ pub struct Verified {
 impl Log {
     /// Checks about `max_bytes` of one segment's file, from the batch that contains `offset`, and passes the intact
     /// batches to `visit`. At the segment's end it also verifies the indexes. Blocks.
-    #[doc(hidden)]
     pub fn verify(
         self: &Arc<Self>,
         offset: i64,
@@ -78,7 +76,6 @@ impl Log {
     }
 
     /// Checks that every segment's file exists and ends where the next one starts. Blocks.
-    #[doc(hidden)]
     pub fn verify_files(&self) -> io::Result<()> {
         let segments: Vec<_> = self.settled_state().segments().cloned().collect();
         segments.iter().try_for_each(|segment| self.has_intact_end(segment).map(drop))

@@ -79,7 +79,6 @@ impl From<Batches> for LogSlice {
 
 impl LogSlice {
     /// A response starts no further read after this long. A slow disk thus causes smaller responses, and no timeouts.
-    #[doc(hidden)]
     pub const DISK_WAIT: Duration = Duration::from_millis(500);
 
     pub(super) fn new(view: LogView, offset: i64, content: Content, is_partial: bool) -> LogSlice {
@@ -87,13 +86,11 @@ impl LogSlice {
     }
 
     /// Makes the read return the aborted transactions of its batches.
-    #[doc(hidden)]
     pub fn include_aborted(&mut self) {
         self.origin.wants_aborted = self.origin.view.is_some();
     }
 
     /// Makes the read miss that retention deletes its segment, for a planted defect.
-    #[doc(hidden)]
     pub fn overlook_retention(&mut self) {
         if let Some(view) = &mut self.origin.view {
             view.version.first_base_offset = i64::MAX;
@@ -101,7 +98,6 @@ impl LogSlice {
     }
 
     /// Lets reads from disk wait for their turn in the I/O scheduler. Not for [`Self::load_now`].
-    #[doc(hidden)]
     #[must_use]
     pub fn scheduled(mut self, class: IoClass) -> LogSlice {
         if let Content::Disk(pending) = &mut self.content {
@@ -111,7 +107,6 @@ impl LogSlice {
     }
 
     /// Returns whether other operations already wait for this slice's disk.
-    #[doc(hidden)]
     pub fn is_disk_busy(&self) -> bool {
         matches!(&self.content, Content::Disk(pending) if pending.log.health().scheduler().waiting_bulk() > 0)
     }
@@ -149,7 +144,6 @@ impl LogSlice {
     }
 
     /// Completes the read without blocking, and verifies the CRC of every batch that comes from disk.
-    #[doc(hidden)]
     pub async fn batches(self) -> Result<Batches, ViewError> {
         let mut batches = match self.content {
             Content::Memory { batches, .. } => batches,
@@ -172,7 +166,6 @@ impl LogSlice {
     }
 
     /// Runs [`Self::batches`] on a thread that may block.
-    #[doc(hidden)]
     pub fn batches_now(self) -> Result<Batches, ViewError> {
         match self.content {
             Content::Memory { batches, .. } if !self.origin.wants_aborted => Ok(batches),
@@ -182,7 +175,6 @@ impl LogSlice {
 
     /// Completes the read if its batches are in the page cache, without loading them. With `loads_empty_batches`, it
     /// leaves a range that may have a batch without records to [`Self::batches`].
-    #[doc(hidden)]
     pub async fn locate_batches(self, loads_empty_batches: bool) -> Result<LocatedBatches, ViewError> {
         let Content::Disk(pending) = self.content else { return Ok(LocatedBatches::Uncached(self)) };
         let content = match self.origin.confirm(pending.locate(loads_empty_batches).await)? {

@@ -56,7 +56,6 @@ pub(super) struct Version {
 
 impl Log {
     /// Returns a view of the log as it is now.
-    #[doc(hidden)]
     pub fn view(self: Arc<Self>) -> LogView {
         let version = self.version();
         LogView { log: self, version }

@@ -109,7 +109,6 @@ impl Log {
     }
 
     /// Returns the latest leader epoch that the log had when it was opened, including that of any lost records.
-    #[doc(hidden)]
     pub fn epoch_before_recovery(&self) -> Option<i32> {
         self.state.lock().found_end.epoch
     }

@@ -41,7 +41,6 @@ pub(in crate::log) fn end_marker(batch: &Batch) -> Option<EndMarker> {
 
 impl Log {
     /// Like [`Self::append`], for a writer that has [waited for room](Self::wait_for_room).
-    #[doc(hidden)]
     pub fn append_batches(&self, batches: Vec<Batch>, options: WriteOptions) -> Result<Appended, AppendError> {
         let _work = self.health().stall().begin_work();
         let mut after_unlock = AfterUnlock::default();

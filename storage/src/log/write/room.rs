@@ -6,7 +6,6 @@ use crate::log::Log;
 impl Log {
     /// Returns whether an append of `bytes` need not [wait](Self::wait_for_room). In a full directory, each log may
     /// still use its small share, so that a light load does not queue behind a bulk load.
-    #[doc(hidden)]
     pub fn has_room(&self, bytes: u64) -> bool {
         if self.health().staged().has_room(self.mark.staging_limit()) {
             return true;
@@ -19,7 +18,6 @@ impl Log {
 
     /// Waits in turn until the directory has room. Keep the result until the append. The caller must keep polling, and
     /// give up if the disk hangs, fills up or fails. Cancel-safe.
-    #[doc(hidden)]
     pub async fn wait_for_room(&self, bytes: u64) -> StagedBytes {
         self.health().staged().reserve(bytes, self.mark.staging_limit()).await
     }

@@ -49,7 +49,6 @@ impl AppliedMetadata {
     }
 
     /// Returns the topics that did not arrive while producers waited for them.
-    #[doc(hidden)]
     pub fn vain_waits(&self) -> &VainWaits {
         &self.vain_waits
     }

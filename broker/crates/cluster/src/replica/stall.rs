@@ -134,7 +134,6 @@ async fn probe_folder(dir: Arc<LogDir>, folder: PathBuf, pool: Option<Handle>) -
 }
 
 /// Writes the folder's probe file, and returns it for the sync. Blocks.
-#[doc(hidden)]
 pub fn write_probe(disk: &dyn Disk, folder: &Path) -> io::Result<Arc<dyn DiskFile>> {
     let file = disk.open(&folder.join(PROBE_FILE), OpenMode::Create)?;
     file.write_at(&[IoSlice::new(b"\n")], 0).map(|()| file)

@@ -21,7 +21,6 @@ impl LiveConfig {
     /// Adds the remaining errors to `errors`, which holds those of single entries. An invalid key counts as unset.
     ///
     /// Returns the resulting configuration if its listeners are sound. A node may run with it only if `errors` is empty.
-    #[doc(hidden)]
     pub fn diagnose(mut settings: Settings, machine: Machine, errors: &mut Vec<Problem>) -> Option<Self> {
         let dynamic = Dynamic::default();
         derive_defaults(&mut settings, &machine);

@@ -10,7 +10,6 @@ use super::{Current, LiveConfig};
 use crate::check::list_items;
 use crate::layers::{Dynamic, Layers};
 
-#[doc(hidden)]
 pub const PER_IP_OVERRIDES: &str = "max.connections.per.ip.overrides";
 
 /// The last known addresses of each name.
@@ -24,7 +23,6 @@ fn parse(item: &str) -> Option<(&str, usize)> {
 }
 
 /// Returns the host names in a value of the key, without its IP addresses.
-#[doc(hidden)]
 pub fn host_names(value: &str) -> BTreeSet<String> {
     let hosts = list_items(value).filter_map(parse).map(|(host, _)| host);
     hosts.filter(|host| host.parse::<IpAddr>().is_err()).map(str::to_owned).collect()
@@ -64,7 +62,6 @@ impl Current {
     }
 }
 
-#[doc(hidden)]
 impl LiveConfig {
     /// Returns the host names that have a connection limit of their own.
     pub fn limited_hosts(&self) -> BTreeSet<String> {

@@ -9,7 +9,6 @@ use super::LiveConfig;
 use crate::describe::canonical;
 use crate::table;
 
-#[doc(hidden)]
 impl LiveConfig {
     /// Returns those that this node's static configuration sets.
     pub fn file_settings(&self) -> FileSettings {

@@ -29,7 +29,6 @@ struct Entry {
     value: Result<String, String>,
 }
 
-#[doc(hidden)]
 impl LiveConfig {
     /// Applies the dynamic configs that this node can use. The others keep the value that they had.
     ///

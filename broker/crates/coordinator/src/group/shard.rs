@@ -118,7 +118,6 @@ impl GroupShard {
 
     /// Like [`Self::durable`], without simple groups whose offsets are deleted. Compaction removes those from the log,
     /// while they stay in memory until they expire.
-    #[doc(hidden)]
     pub fn durable_after_compaction(&self) -> Durable {
         let mut durable = self.durable();
         durable.0.retain(|id, stored| stored.is_some() || self.offsets.for_group(id).is_some());

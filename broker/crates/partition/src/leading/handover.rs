@@ -174,7 +174,6 @@ impl Partition {
     /// Returns whether a later leader commits the record that this node appended at `offset` in `leader_epoch`. Returns
     /// false if the record is truncated, or if this replica cannot find out in time. A leader that succeeds itself has
     /// no such limit. Cancel-safe.
-    #[doc(hidden)]
     pub async fn is_committed_by_successor(&self, offset: i64, leader_epoch: i32, now: Duration) -> bool {
         // A request may look only after the handover, when a reassignment has already removed this replica.
         if self.drained.lock().is_some_and(|last| last.leader_epoch == leader_epoch && offset <= last.offset) {

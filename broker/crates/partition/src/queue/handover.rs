@@ -12,7 +12,6 @@ pub trait HandoverListener: Send + Sync {
     fn drain(&self) -> BoxFuture<'_, ()>;
 }
 
-#[doc(hidden)]
 impl Partition {
     pub fn add_handover_listener(&self, listener: Weak<dyn HandoverListener>) {
         let mut listeners = self.queue.listeners.lock();

@@ -19,7 +19,6 @@ pub(super) type Limits = BTreeMap<ByteString, i64>;
 )]
 pub struct QueueFull;
 
-#[doc(hidden)]
 impl Partition {
     /// Sets or removes the log end offset at which a group's queue is full.
     pub fn set_queue_limit(&self, group: &ByteString, end: Option<i64>) {

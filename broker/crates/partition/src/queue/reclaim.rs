@@ -33,7 +33,6 @@ pub(super) struct Rest {
 
 impl Partition {
     /// Rewrites the expired segments in which most jobs are finished. Returns the bytes freed. Blocks.
-    #[doc(hidden)]
     pub fn reclaim(
         &self,
         backlogs: &dyn Backlogs,

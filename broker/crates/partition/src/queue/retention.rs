@@ -56,7 +56,6 @@ impl Claims {
     }
 }
 
-#[doc(hidden)]
 impl Partition {
     pub fn set_needed(&self, needed: Needed) {
         *self.queue.needed.lock() = needed;

@@ -125,7 +125,6 @@ pub enum Halt {
 }
 
 /// A call has done nothing, because it would have to wait for the disk or for the follower lock.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct WouldBlock;
 

@@ -188,7 +188,6 @@ impl ClientTelemetry {
     }
 
     /// Like [`Self::encode`], but leaves out the instances with the most samples to stay within `max_bytes`.
-    #[doc(hidden)]
     pub fn encode_within(&self, now: Duration, max_bytes: usize) -> Result<String, fmt::Error> {
         const OMITTED: &str = "goatq_client_telemetry_omitted_samples";
         const OMITTED_BYTES: usize = 256;

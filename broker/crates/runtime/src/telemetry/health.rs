@@ -88,13 +88,11 @@ impl Health {
     }
 
     /// Returns what the node needs from the quorum before a rolling restart may stop the next node.
-    #[doc(hidden)]
     pub fn awaited(&self) -> Option<String> {
         self.awaited.lock().clone()
     }
 
     /// Records what the node needs from the quorum, and logs a change.
-    #[doc(hidden)]
     pub fn set_awaited(&self, awaited: Option<String>) {
         let previous = std::mem::replace(&mut *self.awaited.lock(), awaited.clone());
         if let Some(awaited) = awaited.filter(|new| previous.is_some_and(|previous| previous != *new)) {
@@ -103,7 +101,6 @@ impl Health {
     }
 
     /// Returns the text of every current problem, for the probes. Those need no login, so [`MEMORY_CHECK`] is left out.
-    #[doc(hidden)]
     pub fn problems(&self) -> Vec<String> {
         let all = self.problems.lock();
         let shown = all.iter().filter(|(check, _)| **check != MEMORY_CHECK).flat_map(|(_, problems)| problems);
@@ -111,7 +108,6 @@ impl Health {
     }
 
     /// Like [`Self::problems`], but gives only the name of a check whose problems may name topics, groups or users.
-    #[doc(hidden)]
     pub fn anonymous_problems(&self) -> Vec<String> {
         let mut texts = Vec::new();
         for (check, problems) in self.problems.lock().iter().filter(|(_, problems)| !problems.is_empty()) {
@@ -127,19 +123,16 @@ impl Health {
     }
 
     /// Returns the current problems by the name of their check.
-    #[doc(hidden)]
     pub fn problems_by_check(&self) -> BTreeMap<String, Vec<Problem>> {
         self.problems.lock().iter().map(|(check, problems)| ((*check).to_owned(), problems.clone())).collect()
     }
 
     /// Whether a problem keeps this node from serving clients.
-    #[doc(hidden)]
     pub fn is_blocked(&self) -> bool {
         self.problems.lock().values().flatten().any(|problem| problem.blocks_readiness)
     }
 
     /// Replaces the problems of one check and logs the changes. Each check has one caller.
-    #[doc(hidden)]
     pub fn set_problems(&self, check: &'static str, problems: Vec<Problem>) {
         let mut all = self.problems.lock();
         let previous = all.remove(check).unwrap_or_default();

@@ -45,7 +45,6 @@ use topics::TopicMetrics;
 pub struct Metrics {
     registry: Mutex<Registry>,
     /// Recent history, for the console.
-    #[doc(hidden)]
     pub activity: Mutex<activity::Activity>,
     /// Requests by API.
     pub requests: Arc<RequestMetrics>,
@@ -55,24 +54,18 @@ pub struct Metrics {
     pub network: Arc<NetworkMetrics>,
     /// Replication between brokers.
     pub replication: Arc<ReplicationCounts>,
-    #[doc(hidden)]
     pub majority: Arc<replication::MajorityCounts>,
     /// The group coordinator.
     pub groups: Arc<GroupMetrics>,
     /// Share groups.
     pub shares: Arc<ShareMetrics>,
     /// The metrics that clients push, served at `/metrics/clients`.
-    #[doc(hidden)]
     pub clients: ClientTelemetry,
     /// High watermarks of partitions that other brokers lead, for consumer lag.
-    #[doc(hidden)]
     pub remote_watermarks: RemoteWatermarks,
     /// The memory that clients share.
-    #[doc(hidden)]
     pub resources: Arc<Resources>,
-    #[doc(hidden)]
     pub threads: Arc<resources::ThreadMetrics>,
-    #[doc(hidden)]
     pub logs: Arc<logs::LogMetrics>,
 }
 
@@ -124,7 +117,6 @@ impl Metrics {
     }
 
     /// Like [`Self::encode`], but leaves out series of the largest metrics to stay within `max_bytes`.
-    #[doc(hidden)]
     pub fn encode_within(&self, now: Duration, max_bytes: usize) -> Result<String, fmt::Error> {
         self.requests.rotate(now);
         let mut text = bounded::BoundedText::new(max_bytes);

@@ -93,7 +93,6 @@ impl Workers {
     }
 
     /// Restricts new connections to the first `count` runtimes, or to all if there are fewer. Returns their number.
-    #[doc(hidden)]
     pub fn set_limit(&self, count: usize) -> usize {
         let count = count.clamp(1, self.handles.len());
         self.limit.store(count, Ordering::Relaxed);
@@ -101,7 +100,6 @@ impl Workers {
     }
 
     /// Returns the runtime that serves connection number `connection`. Runtimes take turns.
-    #[doc(hidden)]
     pub fn assign(&self, connection: u64) -> usize {
         let limit = self.limit.load(Ordering::Relaxed);
         let in_turn = (connection % limit as u64) as usize;
@@ -109,31 +107,26 @@ impl Workers {
     }
 
     /// Returns the accepted sockets of a thread.
-    #[doc(hidden)]
     pub fn sockets(&self, worker: usize) -> &Arc<ThreadSockets> {
         &self.sockets[worker % self.sockets.len()]
     }
 
     /// Returns whether these are dedicated threads rather than a test's runtime.
-    #[doc(hidden)]
     pub fn are_threads(&self) -> bool {
         self.threaded
     }
 
     /// Returns a handle for measuring busy time.
-    #[doc(hidden)]
     pub fn busy(&self) -> Busy {
         Busy { handles: self.handles.clone(), limit: self.limit.clone() }
     }
 
     /// Returns the activity of thread `worker`, modulo the thread count.
-    #[doc(hidden)]
     pub fn activity(&self, worker: usize) -> Arc<Activity> {
         Arc::clone(&self.activities[worker % self.activities.len()])
     }
 
     /// Returns the settings that the node's threads share.
-    #[doc(hidden)]
     pub fn tuning(&self) -> &Arc<Tuning> {
         &self.tuning
     }
@@ -147,7 +140,6 @@ impl Workers {
     }
 
     /// Like [`Self::spawn_on`], for a task that takes its own turns.
-    #[doc(hidden)]
     pub fn spawn_connection(&self, worker: usize, future: impl Future<Output = ()> + Send + 'static) {
         self.handles[worker % self.handles.len()].spawn(future);
     }

@@ -25,7 +25,6 @@ pub struct ValidToken {
 }
 
 /// Why a token is not valid with the keys that a validator holds.
-#[doc(hidden)]
 #[derive(Debug)]
 pub enum InvalidToken {
     /// No key has signed the token, whose header has this key id. The provider may have a new one.
@@ -93,13 +92,11 @@ impl TokenValidator {
     }
 
     /// Like [`Self::load_keys`], but waits only for a file, and fails only if that is wrong.
-    #[doc(hidden)]
     pub fn start_fetching_keys(&self) -> Result<(), SaslError> {
         self.keys.start()
     }
 
     /// Asks for a fetch after [`InvalidToken::UnknownKey`].
-    #[doc(hidden)]
     pub fn look_for_key(&self, id: Option<String>, now_ms: i64) -> Wait {
         self.keys.look_for(id, now_ms)
     }
@@ -120,7 +117,6 @@ impl TokenValidator {
     }
 
     /// Like [`Self::validate`], but never waits.
-    #[doc(hidden)]
     pub fn validate_with_held_keys(&self, token: &str, now_ms: i64) -> Result<ValidToken, InvalidToken> {
         let header = header(token).map_err(InvalidToken::Rejected)?;
         let Some(claims) = self.signed_claims(token, &header) else { return Err(InvalidToken::UnknownKey(header.kid)) };

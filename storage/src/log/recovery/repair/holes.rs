@@ -14,7 +14,6 @@ use crate::segment::batches::Span;
 use crate::segment::condition::{Cause, Hole};
 use crate::segment::cursor::{Cursor, FULL_SCAN_WINDOW};
 
-#[doc(hidden)]
 impl Log {
     /// Returns whether another replica's batch belongs to this log's history, committed or not.
     pub fn recognizes(&self, header: &BatchHeader) -> bool {
@@ -38,7 +37,6 @@ impl Log {
     }
 }
 
-#[doc(hidden)]
 impl SegmentRepair {
     /// Copies the segment's intact batches up to its next hole, and returns the offsets that are missing there. Blocks.
     pub fn keep_intact(&mut self) -> io::Result<Option<Range<i64>>> {

@@ -18,7 +18,6 @@ const MAX_COMPARED: usize = 1 << 16;
 impl SegmentRepair {
     /// Sets aside and reports the intact batches of which the new segment has no copy. Call it before
     /// [`Self::finish`]. Blocks.
-    #[doc(hidden)]
     pub fn set_aside_unplaced(&mut self) -> io::Result<()> {
         self.flush()?;
         let file = match self.corrupt.log.get() {

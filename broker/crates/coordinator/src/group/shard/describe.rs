@@ -58,7 +58,6 @@ impl GroupShard {
     }
 
     /// Returns the state of each classic group, for metrics.
-    #[doc(hidden)]
     pub fn classic_states(&self) -> impl Iterator<Item = &'static str> {
         self.groups.values().map(|group| group.state.name())
     }

@@ -125,7 +125,6 @@ impl<W: Watches> SessionCache<W> {
     }
 
     /// Makes the session's next request read its quiet partitions too, unless that happened within `interval`.
-    #[doc(hidden)]
     pub fn wake_all_every(&mut self, interval: Duration, id: i32, now: Duration) {
         if let Some(session) = self.sessions.get_mut(&id)
             && now.saturating_sub(session.last_full_read) >= interval

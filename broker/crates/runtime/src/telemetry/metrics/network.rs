@@ -69,9 +69,7 @@ pub struct NetworkMetrics {
     /// In-flight requests across all connections.
     pub requests_in_flight: Level,
     /// Connections that wait for their thread.
-    #[doc(hidden)]
     pub request_queue: Level,
-    #[doc(hidden)]
     pub back_pressure: BackPressure,
     /// The memory budget for in-flight requests, set when the server starts.
     request_memory: OnceLock<MemoryBudget>,
@@ -84,7 +82,6 @@ impl NetworkMetrics {
     }
 
     /// Returns the open connections of all listeners.
-    #[doc(hidden)]
     pub fn connections(&self) -> usize {
         let open: i64 = self.listeners.read().values().map(|counts| counts.connections.get()).sum();
         usize::try_from(open).unwrap_or(0)

@@ -71,7 +71,6 @@ impl Collector for ReplicationCounts {
 }
 
 /// The counters of `durability=fsync-majority`. [`ReplicationCounts`] is released and cannot grow.
-#[doc(hidden)]
 #[derive(Debug, Default)]
 pub struct MajorityCounts {
     /// Advances of a high watermark past what an in-sync replica had synced.

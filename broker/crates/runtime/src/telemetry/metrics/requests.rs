@@ -21,7 +21,6 @@ const VERSIONS: usize = 32;
 const ERRORS: usize = KafkaError::ALL[KafkaError::ALL.len() - 2].code() as usize + 2;
 
 /// The sender of a Fetch. As in Kafka, a Fetch also counts as `FetchConsumer` or `FetchFollower`.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy)]
 pub enum Fetcher {
     Consumer,
@@ -123,7 +122,6 @@ impl RequestMetrics {
     }
 
     /// Like [`Self::record_completed`], for any API.
-    #[doc(hidden)]
     pub fn record_times(&self, key: KafkaApi, version: i16, local: Duration, remote: Duration) {
         if let Some(api) = self.api(key) {
             api.record(version, local, remote);
@@ -131,7 +129,6 @@ impl RequestMetrics {
     }
 
     /// Records a completed Fetch under its sender's name.
-    #[doc(hidden)]
     pub fn record_fetch_times(&self, fetcher: Fetcher, version: i16, local: Duration, remote: Duration) {
         self.fetches(fetcher).record(version, local, remote);
     }
@@ -144,7 +141,6 @@ impl RequestMetrics {
     }
 
     /// Records that a quota has throttled a request.
-    #[doc(hidden)]
     pub fn record_throttle(&self, key: KafkaApi, time: Duration) {
         match key {
             // Private requests have no request metrics.
@@ -158,7 +154,6 @@ impl RequestMetrics {
     }
 
     /// Counts the error codes of a response: its own, and that of each topic, partition or group in it.
-    #[doc(hidden)]
     pub fn record_error_codes<R: Response>(&self, response: &R, version: i16) {
         // Envelope carries goatQ's private requests, which have no request metrics.
         if R::API == KafkaApi::Envelope {
