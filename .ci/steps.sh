@@ -124,7 +124,7 @@ run_linters() {
   require_go
   require_java
   shellcheck protocol/security/testdata/{tls,client_chains}/generate
-  shellcheck --external-sources .ci/{run,verify,steps.sh} scripts/{run,test,release,fuzz,check-rust-api,*.sh} \
+  shellcheck --external-sources .ci/{run,verify,steps.sh} scripts/{run,test,release,fuzz,*.sh} \
     packaging/{binary,build,check,downloads,image,debian/p*} integration/{run,support/launcher/run,kafka/kafka.sh} \
     perf/report/{run,install} perf/scenarios/{growth,pauses,soak}.sh \
     helm/tests/{check,engine} helm/image/kafka/{install,run,launch,*.sh,unsupported,bin/*}
@@ -156,11 +156,6 @@ check_report() {
 run_clippy() {
   require_kerberos
   cargo clippy --locked --workspace --all-targets --quiet --features goatq-broker/gssapi,goatq-perf/peers -- -D warnings
-}
-
-check_rustdoc() {
-  RUSTDOCFLAGS="-D warnings" cargo doc --locked --workspace --no-deps --quiet
-  scripts/check_released_paths.py surface "$target/doc"
 }
 
 check_examples() {

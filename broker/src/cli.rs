@@ -161,16 +161,11 @@ enum LogCommand {
     },
 }
 
-/// As [`main`], in a binary that knows the commit that it was built from.
-pub fn main_at_commit(commit: Option<&'static str>) -> ExitCode {
+/// Parses and runs the command line, printing errors to standard error. The binary was built from `commit`.
+pub fn main(commit: Option<&'static str>) -> ExitCode {
     if let Some(id) = commit {
         version::set_commit(id);
     }
-    main()
-}
-
-/// Parses and runs the command line, printing errors to standard error.
-pub fn main() -> ExitCode {
     let cli = Cli::parse_from(connect::with_flags_last(std::env::args_os().collect()));
     // `dev` handles the signals itself, because it must stop its nodes.
     if !matches!(cli.command, Some(Command::Dev(_)))

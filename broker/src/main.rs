@@ -16,5 +16,5 @@ fn main() -> ExitCode {
     goatq_runtime::threads::heap::set_collector(collect_heap);
     // The allocator has disabled huge pages for the whole process.
     goatq_storage::io::give_huge_pages_on_request();
-    goatq_broker::cli::main_at_commit(goatq_commit::commit!())
+    goatq_broker::cli::main(goatq_commit::commit!())
 }

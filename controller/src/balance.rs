@@ -331,6 +331,3 @@ fn pursue(state: &mut State<'_>, goals: Goals) {
 }
 
 // Names of the last release.
-pub use self::BalanceSchedule as Turns;
-pub use self::DueWork as Look;
-pub use self::PlacementStatus as Standing;

@@ -419,5 +419,3 @@ impl<'a> Change<'a> {
 mod tests;
 
 // Names of the last release.
-pub use self::ElectionType as Wanted;
-pub use self::RestartState as Returning;

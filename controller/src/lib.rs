@@ -20,7 +20,6 @@ pub mod backoff;
 pub mod balance;
 pub mod capacity;
 pub mod clocks;
-mod compat;
 pub mod decide;
 pub mod durability;
 pub mod election;

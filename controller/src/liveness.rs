@@ -281,4 +281,3 @@ impl LostNodes {
 }
 
 // Names of the last release.
-pub use self::HeartbeatOutcome as HeartbeatAnswer;

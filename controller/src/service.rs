@@ -40,7 +40,7 @@ use crate::{
         MetadataRaft,
         admission::Refusal,
         guard::HistoryGuard,
-        network::{Members, NoTransport, QuorumRequest, QuorumResponse, QuorumTransport},
+        network::{Members, QuorumRequest, QuorumResponse, QuorumTransport},
         state_machine::StateMachine,
     },
 };
@@ -151,18 +151,11 @@ impl ClusterConfig {
 /// What the quorum needs to know about the rest of this node.
 #[derive(Clone, Copy, Debug)]
 pub struct LocalNode {
+    /// Whether `process.roles` includes `broker`. If not, the active controller fences the broker with its own id.
+    pub is_broker: bool,
     /// Whether `process.roles` includes `controller`. Only a controller regains a vote after losing its disk.
     pub is_controller: bool,
     /// Whether the log directories hold partitions, which proves that a cluster has existed.
-    pub has_partitions: bool,
-}
-
-/// A [`LocalNode`] with both roles. The released struct cannot grow.
-#[derive(Clone, Copy, Debug)]
-pub struct HostNode {
-    /// Whether `process.roles` includes `broker`. If not, the active controller fences the broker with its own id.
-    pub is_broker: bool,
-    pub is_controller: bool,
     pub has_partitions: bool,
 }
 
@@ -352,7 +345,7 @@ struct Running {
     handovers: handover::Handovers,
     /// Held while the membership changes.
     membership_lock: tokio::sync::Mutex<()>,
-    local: HostNode,
+    local: LocalNode,
     directory_id: Uuid,
     /// Tells this process from another with the same node id and directory id.
     process_id: Uuid,
@@ -414,50 +407,16 @@ impl fmt::Debug for Controller {
 
 impl Controller {
     /// Opens the metadata log and bootstraps the quorum if it is new. In a single-node quorum, returns once this node
-    /// leads and has applied the whole log. `storage.commit` must be running. Spawns its tasks on the current tokio
-    /// runtime.
+    /// leads and has applied the whole log. In a multi-node quorum, returns before a leader is known. `storage.commit`
+    /// must be running. Spawns its tasks on the current tokio runtime.
     pub async fn start(
-        config: ClusterConfig,
-        storage: MetadataStorage,
-        validator: Arc<dyn ConfigValidator>,
-    ) -> Result<Controller, StartError> {
-        Controller::start_in_quorum(config, storage, validator, Arc::new(NoTransport)).await
-    }
-
-    /// Like [`Controller::start`], with a transport to the other voters. In a multi-node quorum, returns before a
-    /// leader is known.
-    pub async fn start_in_quorum(
-        config: ClusterConfig,
-        storage: MetadataStorage,
-        validator: Arc<dyn ConfigValidator>,
-        transport: Arc<dyn QuorumTransport>,
-    ) -> Result<Controller, StartError> {
-        let local = LocalNode { is_controller: true, has_partitions: false };
-        Controller::start_on_node(config, local, storage, validator, transport).await
-    }
-
-    /// As [`Controller::start_in_quorum`], on a node that may also be a broker.
-    pub async fn start_on_node(
         config: ClusterConfig,
         local: LocalNode,
         storage: MetadataStorage,
         validator: Arc<dyn ConfigValidator>,
         transport: Arc<dyn QuorumTransport>,
     ) -> Result<Controller, StartError> {
-        let LocalNode { is_controller, has_partitions } = local;
-        let host = HostNode { is_broker: true, is_controller, has_partitions };
-        Controller::start_on_host(config, host, storage, validator, transport).await
-    }
-
-    /// As [`Controller::start_on_node`], which assumes that a broker with this node's id runs in this process.
-    pub async fn start_on_host(
-        config: ClusterConfig,
-        host: HostNode,
-        storage: MetadataStorage,
-        validator: Arc<dyn ConfigValidator>,
-        transport: Arc<dyn QuorumTransport>,
-    ) -> Result<Controller, StartError> {
-        start::start(config, host, storage, validator, transport).await
+        start::start(config, local, storage, validator, transport).await
     }
 
     /// Returns the latest applied image.

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use bytestring::ByteString;
 use thiserror::Error;
 
-use crate::header::{Header, read_response_header, write_response_header};
+use crate::header::{RequestHeader, decode_response_header, encode_response_header};
 use crate::wire::{DecodeError, EncodeError, Part, Request, Response, Versioned, Writer};
 
 /// The size of the length prefix in bytes.
@@ -86,7 +86,7 @@ fn write_response<R: Response>(correlation_id: i32, response: &R, version: i16) 
     // Most responses name one partition, and then need no second allocation.
     let mut writer = Writer::with_capacity(128);
     writer.i32(0);
-    write_response_header(&mut writer, R::API, version, correlation_id);
+    encode_response_header(&mut writer, R::KEY, version, correlation_id);
     finish_frame(writer, response, version)
 }
 
@@ -102,7 +102,8 @@ pub fn encode_request<R: Request>(
 ) -> Result<Vec<Bytes>, EncodeError> {
     let mut writer = Writer::new();
     writer.i32(0);
-    Header { api: R::API, api_version, correlation_id, client_id: client_id.cloned() }.encode(&mut writer)?;
+    RequestHeader { api_key: R::KEY, api_version, correlation_id, client_id: client_id.cloned() }
+        .encode(&mut writer)?;
     finish_frame(writer, request, api_version)?.finish()
 }
 
@@ -111,7 +112,7 @@ pub fn encode_request<R: Request>(
 /// # Errors
 /// Fails if the frame is not a valid response of this API and version.
 pub fn decode_response<R: Response>(frame: Bytes, api_version: i16) -> Result<(i32, R), DecodeError> {
-    let (correlation_id, body) = read_response_header(frame, R::API, api_version)?;
+    let (correlation_id, body) = decode_response_header(frame, R::KEY, api_version)?;
     Ok((correlation_id, R::from_bytes(body, api_version)?))
 }
 

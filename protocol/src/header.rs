@@ -4,8 +4,8 @@ use bytes::Bytes;
 use bytestring::ByteString;
 use thiserror::Error;
 
+use crate::ApiKey;
 use crate::wire::{DecodeError, EncodeError, Reader, Writer};
-use crate::{ApiKey, KafkaApi};
 
 /// A request header.
 ///
@@ -26,7 +26,7 @@ pub struct RequestHeader {
 /// An invalid request header. The connection must be closed.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum HeaderError {
-    /// A key that Kafka 4.4 does not have.
+    /// A key that [`ApiKey`] does not have.
     #[error("unknown API key {0}")]
     UnknownApiKey(i16),
     /// The header is truncated or malformed.
@@ -40,9 +40,15 @@ impl RequestHeader {
     /// # Errors
     /// Fails if the API key is unknown or the header is truncated.
     pub fn decode(frame: Bytes) -> Result<(Self, Bytes), HeaderError> {
-        let (Header { api, api_version, correlation_id, client_id }, body) = Header::decode(frame)?;
-        let api_key = ApiKey::from_code(api.code()).ok_or(HeaderError::UnknownApiKey(api.code()))?;
-        Ok((Self { api_key, api_version, correlation_id, client_id }, body))
+        let mut reader = Reader::new(frame, false);
+        let code = reader.i16()?;
+        let api_key = ApiKey::from_code(code).ok_or(HeaderError::UnknownApiKey(code))?;
+        let api_version = reader.i16()?;
+        let correlation_id = reader.i32()?;
+        let client_id = reader.lossy_string()?;
+        reader.set_flexible(api_key.is_flexible(api_version));
+        reader.skip_tags()?;
+        Ok((Self { api_key, api_version, correlation_id, client_id }, reader.rest()))
     }
 
     /// Appends the header.
@@ -50,40 +56,11 @@ impl RequestHeader {
     /// # Errors
     /// Fails if the client id is too long.
     pub fn encode(&self, w: &mut Writer) -> Result<(), EncodeError> {
-        let Self { api_key, api_version, correlation_id, client_id } = self.clone();
-        Header { api: api_key.into(), api_version, correlation_id, client_id }.encode(w)
-    }
-}
-
-/// A [`RequestHeader`] of any API, also of one that Kafka has added since 4.4.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Header {
-    pub api: KafkaApi,
-    pub api_version: i16,
-    pub correlation_id: i32,
-    pub client_id: Option<ByteString>,
-}
-
-impl Header {
-    /// See [`RequestHeader::decode`].
-    pub fn decode(frame: Bytes) -> Result<(Self, Bytes), HeaderError> {
-        let mut reader = Reader::new(frame, false);
-        let code = reader.i16()?;
-        let api = KafkaApi::from_code(code).ok_or(HeaderError::UnknownApiKey(code))?;
-        let api_version = reader.i16()?;
-        let correlation_id = reader.i32()?;
-        let client_id = reader.lossy_string()?;
-        reader.set_flexible(api.is_flexible(api_version));
-        reader.skip_tags()?;
-        Ok((Self { api, api_version, correlation_id, client_id }, reader.rest()))
-    }
-
-    pub(crate) fn encode(&self, w: &mut Writer) -> Result<(), EncodeError> {
-        w.i16(self.api.code());
+        w.i16(self.api_key.code());
         w.i16(self.api_version);
         w.i32(self.correlation_id);
         w.plain_opt_string(self.client_id.as_deref())?;
-        w.set_flexible(self.api.is_flexible(self.api_version));
+        w.set_flexible(self.api_key.is_flexible(self.api_version));
         w.no_tags();
         Ok(())
     }
@@ -92,21 +69,13 @@ impl Header {
 /// Returns whether a response header ends with tagged fields. That of ApiVersions never does, because the client may
 /// not yet know which versions the broker supports (KIP-511).
 pub const fn response_header_is_flexible(api_key: ApiKey, api_version: i16) -> bool {
-    response_has_tags(KafkaApi::of(api_key), api_version)
-}
-
-const fn response_has_tags(api: KafkaApi, api_version: i16) -> bool {
-    !matches!(api, KafkaApi::ApiVersions) && api.is_flexible(api_version)
+    !matches!(api_key, ApiKey::ApiVersions) && api_key.is_flexible(api_version)
 }
 
 /// Appends the header of a response.
 pub fn encode_response_header(w: &mut Writer, api_key: ApiKey, api_version: i16, correlation_id: i32) {
-    write_response_header(w, api_key.into(), api_version, correlation_id);
-}
-
-pub(crate) fn write_response_header(w: &mut Writer, api: KafkaApi, api_version: i16, correlation_id: i32) {
     w.i32(correlation_id);
-    w.set_flexible(response_has_tags(api, api_version));
+    w.set_flexible(response_header_is_flexible(api_key, api_version));
     w.no_tags();
 }
 
@@ -115,11 +84,7 @@ pub(crate) fn write_response_header(w: &mut Writer, api: KafkaApi, api_version: 
 /// # Errors
 /// Fails if the header is truncated.
 pub fn decode_response_header(frame: Bytes, api_key: ApiKey, api_version: i16) -> Result<(i32, Bytes), DecodeError> {
-    read_response_header(frame, api_key.into(), api_version)
-}
-
-pub(crate) fn read_response_header(frame: Bytes, api: KafkaApi, api_version: i16) -> Result<(i32, Bytes), DecodeError> {
-    let mut reader = Reader::new(frame, response_has_tags(api, api_version));
+    let mut reader = Reader::new(frame, response_header_is_flexible(api_key, api_version));
     let correlation_id = reader.i32()?;
     reader.skip_tags()?;
     Ok((correlation_id, reader.rest()))

@@ -18,9 +18,7 @@ pub mod typed;
 mod uuid;
 pub mod wire;
 
-pub use api_key::KafkaApi;
 pub use api_key::{ApiKey, ListenerScope};
 pub use error_code::ErrorCode;
-pub use error_code::KafkaError;
 pub use uuid::PartitionId;
 pub use uuid::{ParseUuidError, Uuid};

@@ -31,7 +31,7 @@ pub use writer::{Part, TagMark, Writer};
 
 use bytes::Bytes;
 
-use crate::{ApiKey, KafkaApi};
+use crate::ApiKey;
 
 /// The maximum number of elements in an array, as in Kafka 4.4.
 pub const MAX_ELEMENTS: usize = 1_000_000;
@@ -112,16 +112,12 @@ pub trait Request: Versioned {
     type Response: Response;
     /// The request's API key.
     const KEY: ApiKey;
-    /// The API on the wire. It differs from [`Self::KEY`] only for an API that Kafka has added since 4.4.
-    const API: KafkaApi = KafkaApi::of(Self::KEY);
 }
 
 /// The response half of an API.
 pub trait Response: Versioned {
     /// The response's API key.
     const KEY: ApiKey;
-    /// The API on the wire. It differs from [`Self::KEY`] only for an API that Kafka has added since 4.4.
-    const API: KafkaApi = KafkaApi::of(Self::KEY);
 
     /// Raises `throttle_time_ms` to at least this value, if the response has that field.
     fn throttle(&mut self, _ms: i32) {}

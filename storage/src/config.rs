@@ -173,6 +173,3 @@ pub fn max_removals_per_round(due: usize) -> usize {
 }
 
 // Names of the last release.
-pub use self::MAX_CHECKPOINTS_PER_ROUND as CHECKPOINTS_OF_A_ROUND;
-pub use self::MAX_UNCHECKPOINTED_BYTES as UNPROVEN_BYTES;
-pub use self::max_removals_per_round as removals_of_a_round;

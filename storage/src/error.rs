@@ -69,7 +69,7 @@ pub enum AppendError {
     /// freed.
     #[error("disk full")]
     OutOfSpace,
-    /// Too much data is buffered in memory, waiting for a slow write.
+    /// The disk is stalled, so nothing is written.
     #[error("disk is too slow: too much data is waiting to be written")]
     Behind,
     /// An earlier write or sync failed in this log directory, so it accepts no more appends.

@@ -443,4 +443,3 @@ fn temp_path_for(path: &Path) -> io::Result<(&Path, std::path::PathBuf)> {
 }
 
 // Names of the last release.
-pub use self::is_resource_exhausted as is_refusal;

@@ -11,7 +11,6 @@
 
 mod cache;
 pub mod commit;
-mod compat;
 pub mod config;
 pub mod error;
 pub mod health;
@@ -25,5 +24,4 @@ pub mod timed_mutex;
 pub mod transaction;
 mod types;
 
-pub use compat::*;
 pub use producer::{account as producer_account, retained as retained_batches};

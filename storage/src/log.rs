@@ -12,7 +12,6 @@
 mod activity;
 mod anchors;
 pub(crate) mod cleanup;
-mod compat;
 mod damage;
 mod derived;
 mod epochs;
@@ -34,21 +33,21 @@ use std::{
     time::Duration,
 };
 
-use goatq_protocol::{Uuid, record::Batch};
+use goatq_protocol::Uuid;
 use parking_lot::{Condvar, Mutex};
 
 use tokio::sync::Notify;
 
 use crate::producer::retained::RetainedBatches;
 pub use crate::types::{
-    AbortedTxn, AppendOptions, AppendSource, Appended, Checkpoints, Cleanable, CompactOptions, Compacted, OpenOptions,
-    Origin, ProducerInfo, Retained, TimestampOffset, WriteOptions,
+    AbortedTxn, AppendOptions, Appended, Checkpoints, Cleanable, CompactOptions, Compacted, OpenOptions, Origin,
+    ProducerInfo, Retained, TimestampOffset,
 };
 pub use cleanup::thin::Thinning;
 pub(crate) use damage::aside::awaits_operator;
 pub use damage::{DamageCounts, reports::LossKind, reports::LossReport, verify::Verified};
 pub use read::range::FileRange;
-pub use read::slice::{Located, LogSlice};
+pub use read::slice::LogSlice;
 pub use read::{
     batches::{BatchSpan, Batches},
     slice::LocatedBatches,
@@ -61,7 +60,7 @@ pub use recovery::repair::{CompactionPause, SegmentRepair};
 pub use crate::cache::ReadCounts;
 use crate::commit::group_commit::{DirtyMark, DurableListener, GroupCommit};
 use crate::config::LogConfig;
-use crate::error::{AppendError, LogError, OpenError, ReadError};
+use crate::error::{LogError, OpenError, ReadError};
 use crate::health::DirHealth;
 use crate::io::waits::BriefMutex;
 use crate::producer::account::LoadPermit;
@@ -228,17 +227,6 @@ impl Log {
     /// Replaces the durability listener passed to [`Self::open`]. Must not be called from a listener.
     pub fn set_listener(&self, listener: Arc<dyn DurableListener>) {
         *self.listener.lock() = listener;
-    }
-
-    /// Appends batches atomically, except that an error may stop a replicated append between batches. On return the
-    /// data is either in the page cache or staged for the journal. It may be acknowledged and served to consumers once
-    /// [`Self::durable_end`] covers it.
-    ///
-    /// The listener is notified when the durable end advances, but never from this call. With page-cache durability the
-    /// durable end may already have advanced on return.
-    pub fn append(&self, batches: Vec<Batch>, options: AppendOptions) -> Result<Appended, AppendError> {
-        self.make_room_without_waiting(options.origin)?;
-        self.append_batches(batches, options.into())
     }
 
     /// Returns the first readable offset.
@@ -487,5 +475,3 @@ impl Drop for Log {
 }
 
 // Names of the last release.
-pub use self::CompactionPause as Uncompacted;
-pub use self::SegmentRepair as Healing;

@@ -95,6 +95,8 @@ pub struct LogDirConfig {
     pub recovery_threads: usize,
     /// Limits of the journal.
     pub journal: JournalLimits,
+    /// The operator's settings for the journal. They replace the number of slots in `journal`.
+    pub journal_options: Option<JournalOptions>,
 }
 
 /// A partition directory found at startup.
@@ -218,16 +220,6 @@ impl LogDir {
     /// Opens a log directory, creating it if it is missing. Takes its lock, rejects it if it is marked as failed or
     /// belongs to another cluster or node, and lists its partitions. [`LogDir::open_logs`] opens the logs.
     pub fn open(disk: Arc<dyn Disk>, path: &Path, config: LogDirConfig) -> Result<Arc<LogDir>, LogDirError> {
-        Self::open_with(disk, path, config, None)
-    }
-
-    /// Like [`LogDir::open`]. `options` replace the configured number of journal slots.
-    pub fn open_with(
-        disk: Arc<dyn Disk>,
-        path: &Path,
-        config: LogDirConfig,
-        options: Option<&JournalOptions>,
-    ) -> Result<Arc<LogDir>, LogDirError> {
         let step = Step(path);
         step.run("creating the directory", create_dir_durably(&*disk, path))?;
         let lock = lock(&*disk, path)?;
@@ -252,6 +244,7 @@ impl LogDir {
             tracing::error!(dir = %path.display(), "possible data loss: starting without the directory's .goatq-* files, as an operator has asked; marking its replicas as incomplete");
             step.run("marking the logs as incomplete", on_loss())?;
         }
+        let options = config.journal_options.as_ref();
         let limits = options.map_or(Ok(config.journal), |options| options.size(&*disk, path, config.journal));
         let link = options.and_then(|options| options.link(directory_id, config.fresh_directory_id));
         let startup = Startup { clean_shutdown: was_clean, threads: config.recovery_threads, link, on_loss: &on_loss };
@@ -501,7 +494,3 @@ fn find_partitions(
     found.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
     found
 }
-
-pub use crate::health;
-
-pub use crate::layout::partition_metadata;

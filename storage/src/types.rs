@@ -11,10 +11,18 @@ use crate::config::LogConfig;
 pub enum Origin {
     /// A client. Sequence numbers are validated and the disk reserve is enforced.
     Client,
+    /// A client whose new records have the sequence numbers of its last batch. Only those are not validated.
+    ClientReusingSequence,
     /// A coordinator on this node. It may use the disk reserve.
     Coordinator,
     /// The partition leader or the Raft leader. Offsets and epochs are preserved.
     Replication,
+}
+
+impl Origin {
+    pub(crate) fn is_client(self) -> bool {
+        matches!(self, Self::Client | Self::ClientReusingSequence)
+    }
 }
 
 /// Options for an append.
@@ -25,30 +33,6 @@ pub struct AppendOptions {
     /// The origin of the batches.
     pub origin: Origin,
     /// Wall-clock time in milliseconds.
-    pub now_ms: i64,
-}
-
-/// An [`Origin`] with the cases that the released type cannot gain.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum AppendSource {
-    Client,
-    /// A client whose new records have the sequence numbers of its last batch. Only those are not validated.
-    ClientReusingSequence,
-    Coordinator,
-    Replication,
-}
-
-impl AppendSource {
-    pub(crate) fn is_client(self) -> bool {
-        matches!(self, Self::Client | Self::ClientReusingSequence)
-    }
-}
-
-/// [`AppendOptions`] with an [`AppendSource`].
-#[derive(Clone, Copy, Debug)]
-pub struct WriteOptions {
-    pub leader_epoch: i32,
-    pub origin: AppendSource,
     pub now_ms: i64,
 }
 

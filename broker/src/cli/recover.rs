@@ -10,7 +10,7 @@ use goatq_runtime::threads::workers::Workers;
 use crate::cli::SettingsArgs;
 use crate::cli::load::load;
 use crate::cli::serve::node_options;
-use crate::server::assembly::recover_without;
+use crate::server::assembly::recover_quorum;
 
 #[derive(Debug, Args)]
 pub(super) struct Recover {
@@ -35,7 +35,7 @@ async fn recover(args: &Recover) -> anyhow::Result<ExitCode> {
         println!("{report}");
         args.execute
     };
-    recover_without(options, &args.without, confirm).await?;
+    recover_quorum(options, &args.without, confirm).await?;
     match args.execute {
         true => {
             println!("This node is now the only voter. Start it; the other voters regain their votes as they rejoin.")

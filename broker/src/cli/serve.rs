@@ -109,6 +109,7 @@ pub(super) fn node_options(
         offload: Offload::Threads,
         loggers,
         seed,
+        store: None,
         planted: None,
     })
 }

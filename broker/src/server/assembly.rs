@@ -53,12 +53,10 @@ use goatq_cluster::lifecycle::{Registration, controlled_shutdown, left_alone};
 use goatq_cluster::replica::tasks::high_watermarks::checkpoint;
 use goatq_cluster::restarts::StopTurn;
 use goatq_node::Node;
-use goatq_objects::Bucket;
 use goatq_runtime::telemetry::health::{Health, Phase};
 use goatq_storage::log_dir::LogDir;
 use listeners::Servers;
 pub use recovery::recover_quorum;
-pub(crate) use recovery::recover_without;
 pub use start::NodeOptions;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -95,24 +93,14 @@ impl RunningNode {
     /// See [`StartError`]. Components already started are stopped, and the log directories are not marked as cleanly
     /// shut down.
     pub async fn start(options: NodeOptions) -> Result<Self, StartError> {
-        start::start(options, None).await
+        let started = Self::start_until(options, CancellationToken::new()).await?;
+        Ok(started.expect("only the token interrupts a start"))
     }
 
     /// Like [`Self::start`], but stops waiting for the quorum once `stop` is cancelled. Returns `None` if the node has
     /// then closed its directories. A node that is returned must be shut down.
     pub(crate) async fn start_until(options: NodeOptions, stop: CancellationToken) -> Result<Option<Self>, StartError> {
-        start::start_until(options, None, stop).await
-    }
-
-    /// Like [`Self::start`], with `store` in place of the configured object store. For simulations.
-    ///
-    /// # Errors
-    /// See [`Self::start`].
-    pub async fn start_with_store(
-        options: NodeOptions,
-        store: Arc<dyn object_store::ObjectStore>,
-    ) -> Result<Self, StartError> {
-        start::start(options, Some(Bucket::new(store))).await
+        start::start_until(options, stop).await
     }
 
     /// Returns the state shared with request handlers.

@@ -12,6 +12,7 @@ use goatq_controller::image::{ConfigResource, LOST_DIRECTORY};
 use goatq_partition::Partition;
 use goatq_partition::directories::ReplicaName;
 use goatq_partition::directories::moves::MoveRequestError;
+use goatq_partition::fetch::planner::Isolation;
 use goatq_protocol::Uuid;
 use goatq_protocol::record::{BatchBuilder, BatchOptions, NewRecord, split};
 use goatq_runtime::telemetry::health::Phase;
@@ -159,21 +160,17 @@ fn append(partition: &Partition, value: &str) -> i64 {
 }
 
 /// Counts the committed records of a partition, checking that their offsets are contiguous.
-#[expect(deprecated, reason = "released programs read this way")]
 async fn committed(partition: &Partition) -> i64 {
     let mut next = 0;
-    loop {
-        let chunks = partition.read_committed_batches(next, 1 << 20).await.expect("readable");
-        let before = next;
-        for batch in split(&chunks.concat().into()) {
+    while next < partition.high_watermark() {
+        let read = partition.read_batches(partition.leader_epoch(), next, 1 << 20, Isolation::HighWatermark).await;
+        for batch in split(&read.expect("readable").to_bytes()) {
             let header = *batch.expect("whole").header();
             assert!(header.base_offset == next, "{} instead of {next}", header.base_offset);
             next = header.next_offset();
         }
-        if next == before {
-            return next;
-        }
     }
+    next
 }
 
 #[test]

@@ -16,8 +16,9 @@ use goatq_controller::decide::brokers::RegisterBroker;
 use goatq_controller::decide::{Command, Context, Decision};
 use goatq_controller::feature::SupportedFeatures;
 use goatq_controller::record::{PartitionRecord, TopicRecord};
+use goatq_partition::Writer;
 use goatq_partition::fetch::planner::{Isolation, ReadBounds};
-use goatq_partition::validate::ValidationMode;
+use goatq_partition::validate::{AppendTime, ValidationMode};
 use goatq_partition::{
     Assignment, ClientAppend, LeaderRecords, Partition, PartitionContext, PartitionName, PartitionRegistry,
 };
@@ -169,6 +170,7 @@ impl Follower {
             caches: CacheLimits::default(),
             recovery_threads: 1,
             journal: JournalLimits::default(),
+            journal_options: None,
         };
         let dir = LogDir::open(disk, path, dir).expect("a fresh directory");
         let tasks = TaskTracker::new();
@@ -243,9 +245,10 @@ fn batch(value: &str) -> bytes::Bytes {
     builder.build().expect("valid")
 }
 
-fn produce(partition: &Partition, value: &str) -> goatq_partition::Appended {
+fn produce(partition: &Arc<Partition>, value: &str) -> goatq_partition::Appended {
     let options = ClientAppend { version: 9, all_in_sync: true, admission: None, pace: ValidationMode::InPassing };
-    partition.append_client(Some(batch(value).into()), options, 1).expect("appended")
+    let permit = partition.try_permit(Writer::Internal).expect("the disk works").expect("no switch");
+    permit.append(Some(batch(value).into()), options, AppendTime::at(1), None, |_| true).expect("appended")
 }
 
 async fn wait_for_isr(node: &RunningNode, expected: &[i32]) {
@@ -279,9 +282,9 @@ async fn a_follower_over_loopback() {
     // The follower learns the high watermark from the next response.
     let gate = follower.partition.high_watermark_gate().clone();
     assert!(tokio::time::timeout(TEST_TIMEOUT, gate.pass(4, &Purgatory::new(10))).await.expect("in time"));
-    #[expect(deprecated, reason = "released programs read this way")]
     let read = |partition: Arc<Partition>| async move {
-        partition.read_committed_batches(0, 1 << 20).await.expect("readable").concat()
+        let read = partition.read_batches(partition.leader_epoch(), 0, 1 << 20, Isolation::HighWatermark).await;
+        read.expect("readable").to_bytes()
     };
     assert_eq!(read(follower.partition.clone()).await, read(leader_replica.clone()).await);
     // A follower that stops fetching leaves the ISR and no longer blocks commits. When it returns, it catches up and

@@ -375,4 +375,3 @@ pub(super) fn changes_on(
 }
 
 // Names of the last release.
-pub use self::IncarnationHistory as EarlierLives;

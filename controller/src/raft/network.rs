@@ -415,4 +415,3 @@ impl RaftNetworkV2<MetadataRaft> for Peer {
 }
 
 // Names of the last release.
-pub use self::CallResponse as CallAnswer;

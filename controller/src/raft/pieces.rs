@@ -92,7 +92,6 @@ impl Assembly {
 }
 
 // Names of the last release.
-pub use self::PieceResponse as PieceAnswer;
 
 #[cfg(test)]
 mod tests {

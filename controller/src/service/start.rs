@@ -19,7 +19,7 @@ use tokio::{
 };
 
 use super::{
-    ClusterConfig, Controller, HostNode, MetadataQuorum, MetadataStorage, QuorumNode, QuorumTiming, Running,
+    ClusterConfig, Controller, LocalNode, MetadataQuorum, MetadataStorage, QuorumNode, QuorumTiming, Running,
     StartError, SubmitError, UNKNOWN_NODE,
     forks::{Forks, check_not_superseded},
     formation::JoinState,
@@ -49,7 +49,7 @@ use crate::{
 
 pub(super) fn start(
     config: ClusterConfig,
-    local: HostNode,
+    local: LocalNode,
     storage: MetadataStorage,
     validator: Arc<dyn ConfigValidator>,
     transport: Arc<dyn QuorumTransport>,
@@ -75,7 +75,7 @@ async fn open_and_run(
     config: &ClusterConfig,
     node_id: u32,
     voters: &BTreeMap<u64, QuorumNode>,
-    local: HostNode,
+    local: LocalNode,
     storage: MetadataStorage,
     validator: Arc<dyn ConfigValidator>,
     transport: Arc<dyn QuorumTransport>,

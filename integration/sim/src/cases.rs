@@ -74,9 +74,9 @@ impl CaseWatch {
     pub(crate) fn step(&mut self, nodes: &[NodeView]) {
         for view in nodes {
             let seen = self.seen.entry((view.id, view.incarnation)).or_default();
-            let counts = &view.node.metrics.majority;
+            let counts = &view.node.metrics.replication;
             for (case, counter) in [
-                (Case::MajorityCommit, &counts.commits),
+                (Case::MajorityCommit, &counts.majority_commits),
                 (Case::ComparedRecovery, &counts.compared_recoveries),
                 (Case::CopiedRecovery, &counts.copied_recoveries),
             ] {

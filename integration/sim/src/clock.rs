@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
-use goatq_broker::runtime::clock::Clock;
+use goatq_runtime::clock::Clock;
 use tokio::time::Instant;
 
 /// Wall time at the start of a simulation: 2026-01-01.

@@ -26,9 +26,9 @@ pub mod topics;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use goatq_broker::node::Node;
-use goatq_broker::partition::Partition;
 use goatq_controller::image::MetadataImage;
+use goatq_node::Node;
+use goatq_partition::Partition;
 
 use goatq_traffic::checks::{Replica, Replicas};
 

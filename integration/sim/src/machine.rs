@@ -4,17 +4,18 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
-use goatq_broker::config::machine::Machine as Size;
-use goatq_broker::config::settings::{Entry, Origin, Settings};
-use goatq_broker::net::Transport;
-use goatq_broker::net::transport::Network;
-use goatq_broker::node::Node;
-use goatq_broker::runtime::threads::offload::Offload;
-use goatq_broker::runtime::threads::workers::Workers;
 use goatq_broker::server::assembly::{NodeOptions, RunningNode, recover_quorum};
-use goatq_broker::telemetry::health::Health;
-use goatq_broker::telemetry::loggers::Loggers;
+use goatq_config::machine::Machine as Size;
+use goatq_config::settings::{Entry, Origin, Settings};
 use goatq_controller::planted::Planted;
+use goatq_net::Transport;
+use goatq_net::transport::Network;
+use goatq_node::Node;
+use goatq_objects::Bucket;
+use goatq_runtime::telemetry::health::Health;
+use goatq_runtime::telemetry::loggers::Loggers;
+use goatq_runtime::threads::offload::Offload;
+use goatq_runtime::threads::workers::Workers;
 use goatq_storage::io::sim::SimDisk;
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
@@ -232,16 +233,14 @@ impl Machine {
 
     async fn run_node(&self) -> anyhow::Result<()> {
         if std::mem::take(&mut self.state.lock().operator.recover) {
-            recover_quorum(self.options()?, |_| true).await?;
+            recover_quorum(self.options()?, &[], |_| true).await?;
             self.crash(CrashKind::PowerCut);
         }
         let is_failed = self.is_poisoned();
         let store = self.state.lock().store.clone();
         self.state.lock().is_starting = true;
-        let started = match store {
-            Some(store) => RunningNode::start_with_store(self.options()?, Arc::new(store)).await,
-            None => RunningNode::start(self.options()?).await,
-        };
+        let store = store.map(|store| Bucket::new(Arc::new(store)));
+        let started = RunningNode::start(NodeOptions { store, ..self.options()? }).await;
         self.state.lock().is_starting = false;
         let node = match started {
             Ok(node) => node,
@@ -300,6 +299,7 @@ impl Machine {
             offload: Offload::Inline,
             loggers: Loggers::detached(),
             seed,
+            store: None,
             planted: self.planted,
         })
     }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, LocalBoxFuture};
-use goatq_broker::net::transport::{Network, NetworkListener, Pipe};
+use goatq_net::transport::{Network, NetworkListener, Pipe};
 use turmoil::net::{TcpListener, TcpStream};
 
 use super::clock::wall_ms_at;

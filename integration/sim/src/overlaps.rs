@@ -8,7 +8,7 @@ use std::ops::Range;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use goatq_broker::partition::Partition;
+use goatq_partition::Partition;
 use goatq_protocol::Uuid;
 use goatq_traffic::TXN_TOPIC;
 

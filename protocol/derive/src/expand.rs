@@ -119,18 +119,15 @@ fn root_traits(parsed: &Struct, root: &Root) -> TokenStream {
     };
     let api = root.key.as_ref().map(|key| {
         let text = name.to_string();
-        let keys = quote! {
-            const API: ::goatq_protocol::KafkaApi = ::goatq_protocol::KafkaApi::#key;
-            const KEY: ::goatq_protocol::ApiKey = ::goatq_protocol::KafkaApi::#key.released_key();
-        };
+        let key = quote! { const KEY: ::goatq_protocol::ApiKey = ::goatq_protocol::ApiKey::#key; };
         if let Some(stem) = text.strip_suffix("Request") {
             let response = format_ident!("{stem}Response");
-            quote! { impl wire::Request for #name { type Response = #response; #keys } }
+            quote! { impl wire::Request for #name { type Response = #response; #key } }
         } else {
             let throttle = parsed.fields.iter().any(|field| field.name == "throttle_time_ms").then(|| {
                 quote! { fn throttle(&mut self, ms: i32) { self.throttle_time_ms = self.throttle_time_ms.max(ms); } }
             });
-            quote! { impl wire::Response for #name { #keys #throttle } }
+            quote! { impl wire::Response for #name { #key #throttle } }
         }
     });
     quote! {

@@ -201,11 +201,6 @@ impl DirtyMark {
         self.shared.arrived_memory.fetch_add(memory, Ordering::Relaxed);
     }
 
-    /// Returns whether [`GroupCommit::limit_staging`] was called.
-    pub(crate) fn writers_wait(&self) -> bool {
-        self.shared.staging_memory.load(Ordering::Relaxed) != u64::MAX
-    }
-
     /// Returns the directory's staged bytes at which writers wait.
     pub(crate) fn staging_limit(&self) -> u64 {
         let journal_bytes = self.journal().map_or(0, |journal| journal.max_staged_bytes());
@@ -374,7 +369,7 @@ impl fmt::Debug for GroupCommit {
 }
 
 impl GroupCommit {
-    /// Sets the memory for staged data. From now on, writers must keep to it with `Log::wait_for_room`.
+    /// Sets the memory for staged data. Writers must keep to it with `Log::wait_for_room`.
     pub fn limit_staging(&self, bytes: u64) {
         self.shared.staging_memory.store(bytes, Ordering::Relaxed);
         self.shared.health.scheduler().set_max_bytes(bytes / 8);
@@ -549,4 +544,3 @@ impl GroupCommit {
 }
 
 // Names of the last release.
-pub use self::WriteScope as What;

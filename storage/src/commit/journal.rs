@@ -644,4 +644,3 @@ impl State {
 }
 
 // Names of the last release.
-pub use self::StagedWrite as Recent;

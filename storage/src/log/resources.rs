@@ -66,12 +66,6 @@ impl LogResources {
         })
     }
 
-    /// Does nothing, because the I/O scheduler adapts to the disk. Kept for existing callers.
-    pub fn scale_to(&self, _cores: usize) {}
-
-    /// Does nothing, because logs do not extend their segments ahead. Kept for existing callers.
-    pub fn allow_extension(&self) {}
-
     /// Reports the producer state of the logs to `account`. Call it once, before a log is opened.
     pub fn set_producer_account(&self, account: Arc<dyn ProducerAccount>) {
         self.producer_account.get_or_init(|| account);
@@ -141,11 +135,6 @@ impl LogResources {
         counts.found += rebuilds;
         counts.repaired += rebuilds;
         counts
-    }
-
-    /// Returns 0, because segment files are never reused. Kept for existing callers.
-    pub fn segments_recycled(&self) -> u64 {
-        0
     }
 
     /// Returns whether segments can be written with direct I/O, as far as is known.

@@ -5,8 +5,9 @@ use std::{io, path::Path, sync::atomic::Ordering};
 
 use goatq_protocol::Uuid;
 
-use super::{FoundPartition, LOCK_FILE, LogDir, meta_properties, partition_dir, partition_metadata};
+use super::{FoundPartition, LOCK_FILE, LogDir, meta_properties, partition_dir};
 use crate::io::{Disk, replace_file};
+use crate::layout::partition_metadata;
 
 /// Maintenance rounds between two checks.
 const ROUNDS: u64 = 60;

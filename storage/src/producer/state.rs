@@ -21,7 +21,7 @@ pub(crate) use self::batches::RecentBatches;
 use super::account::ProducerAccount;
 use super::retained::RetainedBatches;
 use crate::error::AppendError;
-use crate::types::{AbortedTxn, AppendSource, Appended, ProducerInfo};
+use crate::types::{AbortedTxn, Appended, Origin, ProducerInfo};
 
 /// The number of batches retained per producer for duplicate detection.
 pub(crate) const RETAINED_BATCHES: usize = 5;
@@ -193,7 +193,7 @@ pub(crate) struct ProducerState {
 /// Validates batches against the state and collects their changes, without applying them.
 pub(crate) struct AppendValidator<'a> {
     state: &'a ProducerState,
-    origin: AppendSource,
+    origin: Origin,
     changes: Changes,
 }
 
@@ -240,17 +240,17 @@ impl AppendValidator<'_> {
     }
 }
 
-fn add_data(producer: &mut Producer, header: &BatchHeader, origin: AppendSource) -> Result<(), AppendError> {
-    if origin != AppendSource::Replication {
+fn add_data(producer: &mut Producer, header: &BatchHeader, origin: Origin) -> Result<(), AppendError> {
+    if origin != Origin::Replication {
         producer.check_epoch(header)?;
     }
-    if origin == AppendSource::Client {
+    if origin == Origin::Client {
         if header.base_sequence < 0 || header.producer_epoch < 0 {
             return Err(AppendError::Malformed("producer ID is set but the epoch or sequence is missing"));
         }
         producer.check_sequence(header)?;
     }
-    if origin != AppendSource::Replication && producer.txn_first_offset.is_some() && !header.is_transactional() {
+    if origin != Origin::Replication && producer.txn_first_offset.is_some() && !header.is_transactional() {
         return Err(AppendError::InvalidTxnState { producer_id: header.producer_id });
     }
     producer.begin_epoch(header.producer_epoch);
@@ -265,10 +265,10 @@ fn end_txn(
     producer: &mut Producer,
     header: &BatchHeader,
     marker: EndMarker,
-    origin: AppendSource,
+    origin: Origin,
 ) -> Result<Option<CompletedTxn>, AppendError> {
     let producer_id = header.producer_id;
-    if origin != AppendSource::Replication {
+    if origin != Origin::Replication {
         producer.check_epoch(header)?;
         if marker.coordinator_epoch < producer.coordinator_epoch {
             let got = marker.coordinator_epoch;
@@ -320,7 +320,7 @@ impl ProducerState {
     }
 
     /// Starts validating the batches of one append.
-    pub(crate) fn stage(&self, origin: AppendSource) -> AppendValidator<'_> {
+    pub(crate) fn stage(&self, origin: Origin) -> AppendValidator<'_> {
         AppendValidator { state: self, origin, changes: Changes::default() }
     }
 
@@ -374,7 +374,7 @@ impl ProducerState {
 
     /// Applies a batch from the log during recovery. Returns the transaction that it aborts, if any.
     pub(crate) fn replay(&mut self, header: &BatchHeader, marker: Option<EndMarker>) -> Option<AbortedTxn> {
-        let mut stage = self.stage(AppendSource::Replication);
+        let mut stage = self.stage(Origin::Replication);
         // Replicated batches are never rejected.
         stage.add(header, marker).ok()?;
         let changes = stage.finish();

@@ -76,6 +76,7 @@ fn open(disk: &SimDisk, journal: JournalLimits) -> Arc<LogDir> {
         caches: CacheLimits::default(),
         recovery_threads: 1,
         journal,
+        journal_options: None,
     };
     LogDir::open(Arc::new(disk.clone()), Path::new(DIR), config).unwrap()
 }

@@ -44,6 +44,7 @@ fn config() -> LogDirConfig {
         caches: CacheLimits::default(),
         recovery_threads: 1,
         journal: JournalLimits::default(),
+        journal_options: None,
     }
 }
 

@@ -2,8 +2,6 @@
 //!
 //! Every operation consists of Kafka requests, so the brokers authorize, throttle and audit it. Operations on many
 //! partitions or groups send a few requests per broker. The caller supplies the connections through a [`Connector`].
-//!
-//! This crate is internal to `goatq-broker`. Its items change between releases.
 
 #![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "an internal crate")]
 

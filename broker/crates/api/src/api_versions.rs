@@ -8,14 +8,14 @@ use goatq_controller::format::FORMAT_FEATURE;
 use goatq_protocol::message::api_versions::{
     ApiVersion, ApiVersionsRequest, ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey,
 };
-use goatq_protocol::{ErrorCode, KafkaApi};
+use goatq_protocol::{ApiKey, ErrorCode};
 use goatq_runtime::telemetry::clients::ClientSoftware;
 
 use super::{RequestContext, table};
 
 /// Builds the version 0 response to an unsupported request version. It lists only the versions of ApiVersions itself.
 pub(super) fn unsupported() -> ApiVersionsResponse {
-    let own = table::all().iter().filter(|api| api.key == KafkaApi::ApiVersions).map(version).collect();
+    let own = table::all().iter().filter(|api| api.key == ApiKey::ApiVersions).map(version).collect();
     ApiVersionsResponse {
         error_code: ErrorCode::UnsupportedVersion.code(),
         api_keys: own,
@@ -37,7 +37,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: ApiVersionsRequest) -> 
         let name = &request.client_software_name;
         let version = &request.client_software_version;
         cx.connection
-            .extensions()
+            .extensions
             .keep(|| ClientSoftware { name: format!("{name:.255}"), version: format!("{version:.255}") });
     }
     let image = cx.node.image();

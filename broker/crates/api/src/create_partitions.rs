@@ -12,7 +12,7 @@ use goatq_controller::image::{AclOperation, MetadataImage};
 use goatq_protocol::message::create_partitions::{
     CreatePartitionsRequest, CreatePartitionsResponse, CreatePartitionsTopic, CreatePartitionsTopicResult,
 };
-use goatq_protocol::{ErrorCode, KafkaApi};
+use goatq_protocol::{ApiKey, ErrorCode};
 
 use super::RequestContext;
 use super::common::distinct::duplicates;
@@ -62,7 +62,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: CreatePartitionsRequest
     let (protected, mut allowed): (Vec<_>, Vec<_>) =
         allowed.into_iter().partition(|topic| forbidden(&image, topic).is_some());
     let (mut quota, mut throttled) =
-        (MutationQuota::new(cx, KafkaApi::CreatePartitions, cx.api_version >= 3), Vec::new());
+        (MutationQuota::new(cx, ApiKey::CreatePartitions, cx.api_version >= 3), Vec::new());
     allowed.retain(|topic| {
         let existing = cx.node.image().topics.by_name(&topic.name).map_or(usize::MAX, |known| known.partitions.len());
         let charged = quota.charge(&topic.name, usize::try_from(topic.count).unwrap_or(0).saturating_sub(existing));

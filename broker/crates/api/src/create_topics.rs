@@ -15,7 +15,7 @@ use goatq_controller::topic_name::METADATA_TOPIC;
 use goatq_protocol::message::create_topics::{
     CreatableTopic, CreatableTopicConfigs, CreatableTopicResult, CreateTopicsRequest, CreateTopicsResponse,
 };
-use goatq_protocol::{ErrorCode, KafkaApi};
+use goatq_protocol::{ApiKey, ErrorCode};
 
 use super::RequestContext;
 use super::common::distinct::duplicates;
@@ -102,7 +102,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: CreateTopicsRequest) ->
     let invalid = |name, error: CreateTopicError| failed(name, create_error_code(&error), error.to_string().into());
     let mut rejected: Vec<_> = repeated.iter().map(|name| invalid(name.clone(), CreateTopicError::Duplicate)).collect();
     let mut allowed = Vec::new();
-    let mut quota = MutationQuota::new(cx, KafkaApi::CreateTopics, cx.api_version >= 6);
+    let mut quota = MutationQuota::new(cx, ApiKey::CreateTopics, cx.api_version >= 6);
     for topic in request.topics.into_iter().filter(|topic| !repeated.contains(&topic.name)) {
         let authorized = cx.check_topic_creation(&topic.name).map_err(refusal);
         match authorized.and_then(|()| quota.charge(&topic.name, new_partitions(cx, &topic))) {

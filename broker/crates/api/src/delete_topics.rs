@@ -12,7 +12,7 @@ use goatq_controller::decide::undelete::HideTopics;
 use goatq_controller::format::Gate;
 use goatq_controller::image::AclOperation;
 use goatq_protocol::message::delete_topics::{DeletableTopicResult, DeleteTopicsRequest, DeleteTopicsResponse};
-use goatq_protocol::{ErrorCode, KafkaApi};
+use goatq_protocol::{ApiKey, ErrorCode};
 
 use super::RequestContext;
 use super::common::distinct::duplicates;
@@ -55,7 +55,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: DeleteTopicsRequest) ->
     }
     let (mut topics, mut responses) = admit(cx, requested.collect());
     responses.extend(protect_schemas(cx, &mut topics).await);
-    let mut quota = MutationQuota::new(cx, KafkaApi::DeleteTopics, cx.api_version >= 5);
+    let mut quota = MutationQuota::new(cx, ApiKey::DeleteTopics, cx.api_version >= 5);
     topics.retain(|topic| {
         let image = cx.node.image();
         let known = topic.name.as_ref().map_or(image.topics.by_id(&topic.id), |name| image.topics.by_name(name));

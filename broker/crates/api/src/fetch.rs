@@ -31,7 +31,7 @@ use goatq_partition::fetch::session::{
     TopicKey,
 };
 use goatq_protocol::message::fetch::{FetchRequest, FetchResponse};
-use goatq_protocol::{ErrorCode, KafkaApi};
+use goatq_protocol::{ApiKey, ErrorCode};
 use goatq_rpc::fetch_ahead::SyncingPartition;
 use goatq_runtime::budget::Charge;
 use goatq_runtime::telemetry::metrics::requests::Fetcher;
@@ -117,7 +117,7 @@ pub(super) async fn serve(cx: &RequestContext, request: FetchRequest, syncing: &
             let cold = params.follower.is_none() && results.iter().any(|(_, result)| result.records.is_from_disk());
             let throttle_time_ms = match params.follower {
                 Some(_) => 0,
-                None => cx.record_quota_usage(KafkaApi::Fetch, QuotaType::Consumed, || {
+                None => cx.record_quota_usage(ApiKey::Fetch, QuotaType::Consumed, || {
                     results.iter().map(|(_, result)| result.records.len()).sum()
                 }),
             };

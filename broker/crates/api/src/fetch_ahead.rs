@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use goatq_net::{CloseReason, Outcome};
-use goatq_protocol::KafkaApi;
+use goatq_protocol::ApiKey;
 use goatq_protocol::message::fetch::FetchRequest;
 use goatq_protocol::wire::Versioned;
 use goatq_rpc::fetch_ahead::{FETCH_VERSION, FetchAheadRequest, VERSION};
@@ -16,7 +16,7 @@ pub(super) async fn handle(cx: RequestContext, body: Bytes) -> Outcome {
         .and_then(|request| Ok((FetchRequest::from_bytes(request.fetch, FETCH_VERSION)?, request.syncing)));
     match decoded {
         Ok((request, syncing)) if request.replica_state.replica_id >= 0 => {
-            Stopwatch::start(&cx, KafkaApi::Fetch)
+            Stopwatch::start(&cx, ApiKey::Fetch)
                 .sent_by(Fetcher::Follower)
                 .run(fetch::serve(&cx, request, &syncing))
                 .await

@@ -13,9 +13,9 @@ use goatq_controller::image::AclOperation;
 use goatq_net::{Chunk, CloseReason, ConnectionInfo, Outcome, Service, Started};
 use goatq_node::Node;
 use goatq_protocol::frame::PREFIX_LEN;
-use goatq_protocol::header::Header;
+use goatq_protocol::header::RequestHeader;
 use goatq_protocol::wire::Versioned;
-use goatq_protocol::{ErrorCode, KafkaApi};
+use goatq_protocol::{ApiKey, ErrorCode};
 use goatq_rpc::access_keys;
 use goatq_rpc::forward::{ForwardRequest, ForwardResponse, VERSION};
 use goatq_runtime::budget::Charge;
@@ -43,9 +43,9 @@ pub(super) async fn dispatch(
     node: &Arc<Node>,
     request: ForwardRequest,
 ) -> io::Result<(ForwardResponse, Option<Charge>)> {
-    let (header, _) = Header::decode(request.frame.clone()).map_err(io::Error::other)?;
+    let (header, _) = RequestHeader::decode(request.frame.clone()).map_err(io::Error::other)?;
     if !is_forwardable(&header) {
-        return Err(io::Error::other(format!("{} cannot be forwarded", header.api)));
+        return Err(io::Error::other(format!("{} cannot be forwarded", header.api_key)));
     }
     let peer = request.peer.parse().map_err(io::Error::other)?;
     let connection = connection(node, &request.principal, peer, &request.listener);
@@ -66,7 +66,7 @@ pub(super) async fn dispatch(
         });
     }
     let response = ForwardResponse {
-        user_throttle_ms: i64::try_from(connection.throttle_time().take().unwrap_or_default().as_millis())
+        user_throttle_ms: i64::try_from(connection.throttle_time.take().unwrap_or_default().as_millis())
             .unwrap_or(i64::MAX),
         frame: Bytes::from(chunks.concat()).slice(PREFIX_LEN..),
         ..Default::default()
@@ -86,16 +86,16 @@ pub(super) fn context(node: Arc<Node>, principal: &str, peer: SocketAddr, listen
 }
 
 /// Excludes nesting, APIs that belong to a connection, and APIs that would hand the user's credentials to the sender.
-fn is_forwardable(header: &Header) -> bool {
-    match header.api {
-        KafkaApi::Envelope => ![VERSION, access_keys::VERSION].contains(&header.api_version),
-        KafkaApi::SaslHandshake
-        | KafkaApi::SaslAuthenticate
-        | KafkaApi::ShareFetch
-        | KafkaApi::CreateDelegationToken
-        | KafkaApi::RenewDelegationToken
-        | KafkaApi::ExpireDelegationToken
-        | KafkaApi::DescribeDelegationToken => false,
+fn is_forwardable(header: &RequestHeader) -> bool {
+    match header.api_key {
+        ApiKey::Envelope => ![VERSION, access_keys::VERSION].contains(&header.api_version),
+        ApiKey::SaslHandshake
+        | ApiKey::SaslAuthenticate
+        | ApiKey::ShareFetch
+        | ApiKey::CreateDelegationToken
+        | ApiKey::RenewDelegationToken
+        | ApiKey::ExpireDelegationToken
+        | ApiKey::DescribeDelegationToken => false,
         _ => true,
     }
 }
@@ -104,14 +104,6 @@ fn connection(node: &Node, principal: &str, peer: SocketAddr, listener: &str) ->
     let network = &node.config.current().network;
     let is_known = network.listeners.iter().any(|known| known.name == listener);
     let login = Login::of_certificate(principal.strip_prefix("User:").unwrap_or(principal));
-    Arc::new(ConnectionInfo {
-        id: ConnectionInfo::FORWARDED_ID,
-        listener: if is_known { listener } else { &network.inter_broker_listener }.to_owned(),
-        peer,
-        login,
-        node: Default::default(),
-        timer: Default::default(),
-        keepsake: Default::default(),
-        rest: Default::default(),
-    })
+    let listener = if is_known { listener } else { &network.inter_broker_listener };
+    Arc::new(ConnectionInfo::new(ConnectionInfo::FORWARDED_ID, listener.to_owned(), peer, login))
 }

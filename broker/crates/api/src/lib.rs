@@ -1,6 +1,4 @@
 //! Kafka API handlers: one file per API in `api/`, dispatched through a single table.
-//!
-//! This crate is internal to `goatq-broker`. Its items change between releases.
 
 #![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "an internal crate")]
 
@@ -119,9 +117,9 @@ use goatq_auth::quotas::QuotaType;
 use goatq_net::service::Peer;
 use goatq_net::{Chunk, CloseReason, ConnectionInfo, Outcome, Reply, Service, Started};
 use goatq_node::Node;
-use goatq_protocol::KafkaApi;
+use goatq_protocol::ApiKey;
 use goatq_protocol::frame::encode_response_parts;
-use goatq_protocol::header::{Header, HeaderError};
+use goatq_protocol::header::{HeaderError, RequestHeader};
 use goatq_protocol::wire::{DECODED_FACTOR, EncodeError, Part, Response};
 use goatq_rpc::PrivateApi;
 use goatq_runtime::budget::Charge;
@@ -157,7 +155,7 @@ impl RequestContext {
 
     /// Records traffic against the client's quota and returns the `throttle_time_ms` for the response. If the quota is
     /// exceeded, the connection is muted for that long after the response is sent.
-    fn record_quota_usage(&self, key: KafkaApi, flow: QuotaType, bytes: impl FnOnce() -> u64) -> i32 {
+    fn record_quota_usage(&self, key: ApiKey, flow: QuotaType, bytes: impl FnOnce() -> u64) -> i32 {
         if !self.node.quotas.are_set() {
             return 0;
         }
@@ -176,9 +174,9 @@ impl RequestContext {
     }
 
     /// Mutes the connection after the response, and returns the time as `throttle_time_ms`.
-    fn throttle(&self, key: KafkaApi, throttle_time: Duration) -> i32 {
+    fn throttle(&self, key: ApiKey, throttle_time: Duration) -> i32 {
         if !throttle_time.is_zero() {
-            self.connection.throttle_time().request(throttle_time);
+            self.connection.throttle_time.request(throttle_time);
             self.node.metrics.requests.record_throttle(key, throttle_time);
         }
         i32::try_from(throttle_time.as_millis()).unwrap_or(i32::MAX)
@@ -213,18 +211,16 @@ impl RequestContext {
         let parts = encode_response_parts(self.correlation_id, response, self.api_version);
         match parts.and_then(|parts| parts.into_iter().map(chunk).collect()) {
             Ok(chunks) => Outcome::Reply(Reply { chunks, charge, cold: false }),
-            Err(error) => Outcome::Close(CloseReason::Encode(format!("{}: {error}", R::API))),
+            Err(error) => Outcome::Close(CloseReason::Encode(format!("{}: {error}", R::KEY))),
         }
     }
 }
 
 /// Whether a broker that is fenced but gets no metadata still handles a request. Clients need these to find the other
 /// brokers, and operators to find the fault.
-fn is_served_while_fenced(api_key: KafkaApi, version: i16) -> bool {
-    use KafkaApi::{
-        ApiVersions, DescribeCluster, DescribeConfigs, DescribeLogDirs, DescribeQuorum, Envelope, Metadata,
-    };
-    matches!(api_key, ApiVersions | KafkaApi::SaslHandshake | KafkaApi::SaslAuthenticate | Metadata)
+fn is_served_while_fenced(api_key: ApiKey, version: i16) -> bool {
+    use ApiKey::{ApiVersions, DescribeCluster, DescribeConfigs, DescribeLogDirs, DescribeQuorum, Envelope, Metadata};
+    matches!(api_key, ApiVersions | ApiKey::SaslHandshake | ApiKey::SaslAuthenticate | Metadata)
         || (api_key == Envelope && !PrivateApi::from_version(version).is_some_and(PrivateApi::acts_on_partitions))
         || matches!(api_key, DescribeCluster | DescribeConfigs | DescribeLogDirs | DescribeQuorum)
 }
@@ -249,12 +245,12 @@ impl Dispatcher {
     }
 
     /// Refuses a request that could outgrow the whole request pool when it is decoded. Records are not decoded.
-    fn check_decoded_size(&self, api_key: KafkaApi, size: usize) -> Result<(), CloseReason> {
+    fn check_decoded_size(&self, api_key: ApiKey, size: usize) -> Result<(), CloseReason> {
         const ALWAYS_ALLOWED: usize = 8 << 20;
         let pool = self.node.metrics.resources.pool(Resource::Requests);
         let decoded = size.saturating_mul(DECODED_FACTOR);
         if size <= ALWAYS_ALLOWED
-            || matches!(api_key, KafkaApi::Produce | KafkaApi::Envelope)
+            || matches!(api_key, ApiKey::Produce | ApiKey::Envelope)
             || decoded <= pool.limits().hard
         {
             return Ok(());
@@ -268,11 +264,11 @@ impl Dispatcher {
             return Ok(Started::Alone(Box::pin(step)));
         }
         let size = frame.len() as u64;
-        let (header, body) = Header::decode(frame).map_err(|error| match error {
+        let (header, body) = RequestHeader::decode(frame).map_err(|error| match error {
             HeaderError::UnknownApiKey(key) => CloseReason::UnknownApi(key),
             HeaderError::Malformed(error) => CloseReason::InvalidRequest(error.to_string()),
         })?;
-        let Header { api: api_key, api_version, correlation_id, client_id } = header;
+        let RequestHeader { api_key, api_version, correlation_id, client_id } = header;
         self.node.sasl.admit(connection, api_key)?;
         self.check_decoded_size(api_key, body.len())?;
         if !self.of_controller && self.node.is_fenced_unaware() && !is_served_while_fenced(api_key, api_version) {
@@ -282,7 +278,7 @@ impl Dispatcher {
         let node = Arc::clone(&self.node);
         let connection = Arc::clone(connection);
         let mut cx = RequestContext { node, connection, api_version, correlation_id, client_id, size };
-        if api_key == KafkaApi::Envelope && !self.of_controller {
+        if api_key == ApiKey::Envelope && !self.of_controller {
             let api = PrivateApi::from_version(api_version).ok_or(CloseReason::UnknownApi(api_key.code()))?;
             return Ok(common::request_quota::start_private(table::private(api), cx, body));
         }
@@ -291,7 +287,7 @@ impl Dispatcher {
         if api.versions.contains(api_version) {
             return Ok(common::request_quota::start(api, cx, body));
         }
-        if api_key == KafkaApi::ApiVersions {
+        if api_key == ApiKey::ApiVersions {
             // The client cannot know the supported versions yet, so respond with version 0 (KIP-511).
             cx.api_version = 0;
             return Ok(Started::Done(cx.reply(&api_versions::unsupported())));
@@ -310,7 +306,7 @@ impl Service for Dispatcher {
     }
 
     fn waits_for_memory(&self, frame: &[u8]) -> bool {
-        frame.starts_with(&KafkaApi::Produce.code().to_be_bytes())
+        frame.starts_with(&ApiKey::Produce.code().to_be_bytes())
     }
 
     fn identify(&self, connection: &Arc<ConnectionInfo>, frame: &[u8]) -> Option<Peer> {
@@ -344,14 +340,14 @@ pub(crate) enum Stage<F> {
 /// Times a request. Time before it first waits counts as processing time, the remainder as wait time.
 struct Stopwatch {
     node: Arc<Node>,
-    key: KafkaApi,
+    key: ApiKey,
     version: i16,
     started_at: Duration,
     fetcher: Option<Fetcher>,
 }
 
 impl Stopwatch {
-    fn start(cx: &RequestContext, key: KafkaApi) -> Self {
+    fn start(cx: &RequestContext, key: ApiKey) -> Self {
         Self {
             node: Arc::clone(&cx.node),
             key,

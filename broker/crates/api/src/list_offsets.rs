@@ -46,7 +46,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: ListOffsetsRequest) -> 
         _ => Isolation::LogEnd,
     };
     let timeout = u64::try_from(request.timeout_ms).ok().filter(|ms| *ms > 0).map(Duration::from_millis);
-    let timeout = timeout.unwrap_or_else(|| cx.node.config.remote_list_offsets_timeout());
+    let timeout = timeout.unwrap_or_else(|| cx.node.config.current().fetch.remote_list_offsets_timeout);
     let mut seen = BTreeSet::new();
     let mut duplicates = BTreeSet::new();
     for topic in &request.topics {

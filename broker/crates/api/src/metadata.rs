@@ -16,7 +16,7 @@ use goatq_protocol::message::metadata::{
     MetadataRequest, MetadataRequestTopic, MetadataResponse, MetadataResponseBroker, MetadataResponsePartition,
     MetadataResponseTopic,
 };
-use goatq_protocol::{ErrorCode, KafkaApi, Uuid};
+use goatq_protocol::{ApiKey, ErrorCode, Uuid};
 use goatq_runtime::telemetry::health::Phase;
 use tokio::time::{Instant, timeout};
 
@@ -186,7 +186,7 @@ async fn find_by_name(cx: &RequestContext, name: ByteString, create_by: Option<I
     } else if topic_name::check(&name).is_err() {
         ErrorCode::InvalidTopicException
     } else if let Some(deadline) = create_by {
-        let mut quota = MutationQuota::new(cx, KafkaApi::Metadata, true);
+        let mut quota = MutationQuota::new(cx, ApiKey::Metadata, true);
         let defaults = cx.node.config.current();
         if InternalTopic::from_name(&name).is_none()
             && quota.charge(&name, usize::try_from(defaults.topics.num_partitions).unwrap_or(0)).is_err()

@@ -33,7 +33,7 @@ use goatq_partition::validate::ValidationMode;
 use goatq_partition::{AppendError, Appended, ClientAppend, Partition, Writer};
 use goatq_protocol::message::produce::{ProduceRequest, ProduceResponse, TopicProduceResponse};
 use goatq_protocol::wire::Records;
-use goatq_protocol::{ErrorCode, KafkaApi};
+use goatq_protocol::{ApiKey, ErrorCode};
 use goatq_storage::transaction::ProducerEpoch;
 use tokio::time::Instant;
 
@@ -125,7 +125,7 @@ fn start_appends(cx: RequestContext, request: ProduceRequest) -> Stage<impl Futu
             return Stage::Completed(cx.reply(&ProduceResponse { responses, ..ProduceResponse::default() }));
         }
     };
-    let throttle_time_ms = cx.record_quota_usage(KafkaApi::Produce, QuotaType::Produced, || cx.size);
+    let throttle_time_ms = cx.record_quota_usage(ApiKey::Produce, QuotaType::Produced, || cx.size);
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     let transaction = request.transactional_id;
     let partitions = request.topic_data.iter().map(|topic| topic.partition_data.len()).sum();

@@ -14,7 +14,7 @@ use goatq_coordinator::share::state::ShareKey;
 use goatq_net::{CloseReason, Outcome};
 use goatq_partition::Partition;
 use goatq_protocol::wire::Versioned;
-use goatq_protocol::{ErrorCode, KafkaApi};
+use goatq_protocol::{ApiKey, ErrorCode};
 use goatq_queues::queue::Queue;
 use goatq_queues::scheduler::receipts::{Change, ChangeError, Receive};
 use goatq_queues::scheduler::{Allowance, Holder};
@@ -184,7 +184,7 @@ impl Target<'_> {
         let batches = Bytes::from(batches.concat());
         partition.counts().fetch_requests.add(1);
         partition.counts().bytes_out.add(batches.len() as u64);
-        cx.record_quota_usage(KafkaApi::Envelope, QuotaType::Consumed, || batches.len() as u64);
+        cx.record_quota_usage(ApiKey::Envelope, QuotaType::Consumed, || batches.len() as u64);
         Ok(Response { partition: index, delivered, batches, ..Default::default() })
     }
 

@@ -17,7 +17,7 @@ use goatq_protocol::message::share_fetch::{
     ShareFetchRequest, ShareFetchResponse, ShareFetchedPartition, ShareFetchedTopic,
 };
 use goatq_protocol::wire::Records;
-use goatq_protocol::{ErrorCode, KafkaApi, Uuid};
+use goatq_protocol::{ApiKey, ErrorCode, Uuid};
 use goatq_queues::SessionGuard;
 use goatq_queues::session::{FINAL, FIRST, SessionError, ShareSessionRequest};
 
@@ -39,7 +39,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: ShareFetchRequest) -> O
         Ok(mut response) => {
             let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
             let records = partitions.filter_map(|partition| partition.records.as_ref());
-            response.throttle_time_ms = cx.record_quota_usage(KafkaApi::ShareFetch, QuotaType::Consumed, || {
+            response.throttle_time_ms = cx.record_quota_usage(ApiKey::ShareFetch, QuotaType::Consumed, || {
                 records.map(|records| records.len() as u64).sum()
             });
             cx.reply_with_files(&response, Vec::new(), Some(memory.into_charge()))
@@ -74,9 +74,9 @@ async fn process(
         partitions: partitions.collect(),
         forgotten: forgotten.collect(),
     };
-    cx.connection.extensions().keep(|| SessionGuard { shares: cx.node.shares.clone(), connection: cx.connection.id });
+    cx.connection.extensions.keep(|| SessionGuard { shares: cx.node.shares.clone(), connection: cx.connection.id });
     if cx.node.shares.has_queue(&group) {
-        cx.connection.departure().watch();
+        cx.connection.departure.watch();
     }
     let added = added_partitions(&request);
     let acknowledgements = acknowledgements(&mut request);
@@ -124,7 +124,7 @@ async fn process(
         cx.node.shares.end(&group, &member);
     } else if cx.node.shares.has_queue(&group) {
         // Without its connection, librdkafka discards the acknowledgements of the jobs that it holds.
-        cx.connection.departure().expect_silence(rules.lock);
+        cx.connection.departure.expect_silence(rules.lock);
     }
     results.extend(fetched);
     Ok(response(cx, results, ack_results, lock_timeout_ms(&rules)))

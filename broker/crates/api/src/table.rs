@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use futures_util::FutureExt;
 use goatq_net::{CloseReason, Outcome, Started};
-use goatq_protocol::KafkaApi;
+use goatq_protocol::ApiKey;
 use goatq_protocol::wire::{VersionRange, Versioned};
 use goatq_rpc::PrivateApi;
 
@@ -17,7 +17,7 @@ pub(crate) type Handler = fn(RequestContext, Bytes) -> Started;
 /// One API.
 pub(crate) struct Api {
     /// The API key.
-    pub(crate) key: KafkaApi,
+    pub(crate) key: ApiKey,
     /// Supported versions.
     pub(crate) versions: VersionRange,
     /// Whether a request may start while earlier ones on the connection are still in flight.
@@ -29,13 +29,13 @@ impl Api {
     /// Returns whether controller listeners also serve this API. Kafka replicates its metadata with Fetch; goatQ does
     /// not.
     pub(crate) fn is_on_controllers(&self) -> bool {
-        self.key.scope().on_controller() && self.key != KafkaApi::Fetch
+        self.key.scope().on_controller() && self.key != ApiKey::Fetch
     }
 
     /// Returns the versions that ApiVersions advertises. Produce starts at 0 although 0 to 2 were removed: otherwise
     /// librdkafka before 2.8 assumes a broker older than 0.8 and gives up (KAFKA-18659).
     pub(crate) fn advertised(&self) -> VersionRange {
-        let min = if self.key == KafkaApi::Produce { 0 } else { self.versions.min };
+        let min = if self.key == ApiKey::Produce { 0 } else { self.versions.min };
         VersionRange::new(min, self.versions.max)
     }
 }
@@ -54,8 +54,6 @@ fn decode<M: Versioned>(body: Bytes, version: i16) -> Result<M, Outcome> {
 /// - `timed`: like `whole`, but `handle` also runs the [`Stopwatch`], because its labels depend on the request.
 /// - `staged`: the module exports `start(RequestContext, XRequest) -> Stage`, which creates a future only if the
 ///   request has to wait.
-///
-/// `request = TYPE` names the successor of a released request, whose versions the API then has.
 macro_rules! apis {
     (@reply plain $key:ident $module:ident $cx:ident $request:ident) => {
         $cx.throttled_reply(super::$module::handle(&$cx, $request).await)
@@ -69,13 +67,13 @@ macro_rules! apis {
         let offloaded = Listing::is_large(&$request, &$cx).then(|| $cx.clone());
         let handler = async move { apis!(@reply plain $key $module $cx $request) }.boxed();
         match offloaded {
-            Some(cx) => listings::offload(cx, KafkaApi::$key, handler).await,
+            Some(cx) => listings::offload(cx, ApiKey::$key, handler).await,
             None => handler.await,
         }
     }};
     (@handle $key:ident $module:ident staged) => {
         |cx, body| {
-            let watch = Stopwatch::start(&cx, KafkaApi::$key);
+            let watch = Stopwatch::start(&cx, ApiKey::$key);
             let stage = match decode(body, cx.api_version) {
                 Ok(request) => super::$module::start(cx, request),
                 Err(close) => return Started::Done(close),
@@ -92,7 +90,7 @@ macro_rules! apis {
     };
     (@handle $key:ident $module:ident timed) => {
         |cx, body| {
-            let watch = Stopwatch::start(&cx, KafkaApi::$key);
+            let watch = Stopwatch::start(&cx, ApiKey::$key);
             match decode(body, cx.api_version) {
                 Ok(request) => Started::Running(super::$module::handle(cx, request, watch).boxed()),
                 Err(close) => Started::Done(close),
@@ -101,7 +99,7 @@ macro_rules! apis {
     };
     (@handle $key:ident $module:ident $kind:ident) => {
         |cx, body| {
-            let watch = Stopwatch::start(&cx, KafkaApi::$key);
+            let watch = Stopwatch::start(&cx, ApiKey::$key);
             let handler_future = async move {
                 let request = match decode(body, cx.api_version) {
                     Ok(request) => request,
@@ -112,12 +110,10 @@ macro_rules! apis {
             Started::Running(watch.run(handler_future).boxed())
         }
     };
-    (@versions $key:ident) => { KafkaApi::$key.stable_versions() };
-    (@versions $key:ident $request:ty) => { <$request as Versioned>::VERSIONS };
-    ($($key:ident => $module:ident $kind:ident $(, pipelined = $pipelined:literal)? $(, request = $request:ty)?;)*) => {
+    ($($key:ident => $module:ident $kind:ident $(, pipelined = $pipelined:literal)?;)*) => {
         static APIS: &[Api] = &[$(Api {
-            key: KafkaApi::$key,
-            versions: apis!(@versions $key $($request)?),
+            key: ApiKey::$key,
+            versions: ApiKey::$key.stable_versions(),
             pipelined: false $(|| $pipelined)?,
             handle: apis!(@handle $key $module $kind),
         },)*];
@@ -254,6 +250,6 @@ mod tests {
     fn table_is_sorted_and_matches_api_scopes() {
         assert!(APIS.is_sorted_by(|a, b| a.key < b.key));
         assert!(APIS.iter().all(|api| api.key.scope().on_broker()));
-        assert!(APIS.iter().all(|api| api.pipelined == matches!(api.key, KafkaApi::Produce | KafkaApi::OffsetCommit)));
+        assert!(APIS.iter().all(|api| api.pipelined == matches!(api.key, ApiKey::Produce | ApiKey::OffsetCommit)));
     }
 }

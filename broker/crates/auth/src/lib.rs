@@ -2,8 +2,6 @@
 //!
 //! A listener's security protocol selects which of them apply. [`login`] holds a connection's authentication state,
 //! `users` checks credentials, and `scram` implements the exchange that verifies a password without transmitting it.
-//!
-//! This crate is internal to `goatq-broker`. Its items change between releases.
 
 #![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "an internal crate")]
 

@@ -1,6 +1,4 @@
 //! The subcommands of `goatq` that connect to a cluster, and what they share: arguments, output and exit codes.
-//!
-//! This crate is internal to `goatq-broker`. Its items change between releases.
 
 #![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "an internal crate")]
 

@@ -10,9 +10,11 @@ use std::time::Duration;
 
 use goatq_auth::SecurityConfig;
 use goatq_controller::balance::BalanceSettings;
+use goatq_controller::service::SilenceConfig;
 use goatq_runtime::throttle::ThrottleConfig;
 
 use super::listener::Listener;
+use super::scrub::ScrubConfig;
 
 /// A snapshot of the node's effective configuration.
 #[derive(Debug, Clone, PartialEq)]
@@ -100,6 +102,14 @@ pub struct QuorumConfig {
     pub session_timeout: Duration,
     /// `controlled.shutdown.enable`.
     pub controlled_shutdown: bool,
+    /// How this node detects silent nodes, if it does.
+    pub silence: Option<SilenceConfig>,
+    /// `controlled.shutdown.dns.cache.ms`: how long after its restart a broker still counts as unreachable for clients.
+    pub dns_cache_time: Duration,
+    /// `controlled.shutdown.max.wait.ms`: how long a broker that was told to stop waits for its turn.
+    pub max_stop_wait: Duration,
+    /// `node.clock.skew.max.ms`; 0 turns the comparison of clocks off.
+    pub max_clock_skew_ms: u64,
 }
 
 impl QuorumConfig {
@@ -168,6 +178,16 @@ pub struct NetworkConfig {
     pub backlog: u32,
     /// `request.timeout.ms`: how long to wait for the controller when the request specifies no timeout.
     pub controller_timeout: Duration,
+    /// `socket.connection.setup.timeout.ms`: how long a listener allows for TLS and SASL, if that exceeds the default.
+    pub setup_timeout: Duration,
+    /// `max.in.flight.ms.per.connection`.
+    pub max_in_flight_ms: u64,
+    /// `network.thread.linger.us`.
+    pub linger_us: u64,
+    /// `network.thread.time.slice.us`.
+    pub time_slice_us: u64,
+    /// `telemetry.max.bytes`.
+    pub telemetry_max_bytes: i32,
 }
 
 /// Topic defaults, auto-creation and deletion.
@@ -210,6 +230,20 @@ pub struct LogConfig {
     pub open_files: usize,
     /// `num.recovery.threads.per.data.dir`.
     pub recovery_threads: usize,
+    /// `log.tail.cache.bytes`.
+    pub tail_cache_bytes: u64,
+    /// `log.journal.dir`.
+    pub journal_dir: Option<PathBuf>,
+    /// `log.journal.bytes`.
+    pub journal_bytes: Option<u64>,
+    /// `log.journal.bypass.enable`, if it is set.
+    pub journal_bypass: Option<bool>,
+    /// `log.group.commit.interval.us`, if it is set.
+    pub commit_interval: Option<Duration>,
+    /// `log.dir.stall.timeout.ms`.
+    pub stall_timeout: Duration,
+    /// The scrubber.
+    pub scrub: ScrubConfig,
 }
 
 /// Compaction.
@@ -237,6 +271,12 @@ pub struct FetchConfig {
     pub max_bytes: usize,
     /// `max.incremental.fetch.session.cache.slots`.
     pub session_slots: usize,
+    /// `fetch.catchup.max.bytes.per.second`; 0 means no limit.
+    pub catch_up_rate: u64,
+    /// `remote.fetch.max.wait.ms`.
+    pub remote_max_wait: Duration,
+    /// `remote.list.offsets.request.timeout.ms`.
+    pub remote_list_offsets_timeout: Duration,
 }
 
 /// Replication between brokers.
@@ -268,6 +308,8 @@ pub struct ReplicationConfig {
     pub move_throttle: ThrottleConfig,
     /// `num.replica.alter.log.dirs.threads`.
     pub moves_at_once: usize,
+    /// `num.replica.fetchers`.
+    pub fetchers: u32,
 }
 
 /// Group limits. They apply to classic groups unless noted otherwise.
@@ -285,6 +327,8 @@ pub struct GroupConfig {
     pub consumers: ConsumerGroupConfig,
     /// Share group limits (KIP-932).
     pub shares: ShareGroupConfig,
+    /// `group.coordinator.background.threads`.
+    pub background_threads: usize,
 }
 
 /// Consumer group limits.

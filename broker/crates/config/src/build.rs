@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use goatq_controller::balance::BalanceSettings;
+use goatq_controller::service::SilenceConfig;
 use goatq_runtime::throttle::{ThrottleConfig, UNLIMITED};
 
 use super::broker::{
@@ -63,6 +64,10 @@ impl<'a> ConfigBuilder<'a> {
         Ok(clamp(self.number(key)?, 0, usize::MAX))
     }
 
+    fn unsigned(&self, key: &'static str) -> BuildResult<u64> {
+        Ok(clamp(self.number(key)?, 0, u64::MAX))
+    }
+
     fn int(&self, key: &'static str) -> BuildResult<i32> {
         Ok(clamp(self.number(key)?, i32::MIN, i32::MAX))
     }
@@ -88,6 +93,9 @@ impl<'a> ConfigBuilder<'a> {
             fetch: FetchConfig {
                 max_bytes: self.size("fetch.max.bytes")?,
                 session_slots: self.size("max.incremental.fetch.session.cache.slots")?,
+                remote_list_offsets_timeout: self.ms("remote.list.offsets.request.timeout.ms")?,
+                remote_max_wait: self.ms("remote.fetch.max.wait.ms")?,
+                catch_up_rate: self.unsigned("fetch.catchup.max.bytes.per.second")?,
             },
             replication: ReplicationConfig {
                 max_lag: self.ms("replica.lag.time.max.ms")?,
@@ -97,6 +105,7 @@ impl<'a> ConfigBuilder<'a> {
                 fetch_partition_bytes: self.int("replica.fetch.max.bytes")?,
                 fetch_response_bytes: self.int("replica.fetch.response.max.bytes")?,
                 socket_timeout: self.ms("replica.socket.timeout.ms")?,
+                fetchers: clamp(self.number("num.replica.fetchers")?, 1, u32::MAX).max(1),
                 checkpoint_interval: self
                     .ms("replica.high.watermark.checkpoint.interval.ms")?
                     .max(Duration::from_millis(100)),
@@ -171,7 +180,21 @@ impl<'a> ConfigBuilder<'a> {
             heartbeat_interval: self.ms("broker.heartbeat.interval.ms")?.max(Duration::from_millis(10)),
             session_timeout: self.ms("broker.session.timeout.ms")?,
             controlled_shutdown: self.layers.flag("controlled.shutdown.enable")?,
+            max_clock_skew_ms: self.unsigned("node.clock.skew.max.ms")?,
+            max_stop_wait: self.ms("controlled.shutdown.max.wait.ms")?,
+            dns_cache_time: self.ms("controlled.shutdown.dns.cache.ms")?,
+            silence: self.silence()?,
         })
+    }
+
+    /// The default timeout never shortens one that the operator has set.
+    fn silence(&self) -> BuildResult<Option<SilenceConfig>> {
+        const TIMEOUT: &str = "node.silence.timeout.ms";
+        let precedes = |keys: [&str; 2]| self.is_set(TIMEOUT) || !keys.into_iter().any(|key| self.is_set(key));
+        let timeout = self.ms(TIMEOUT)?;
+        let fences = precedes(["broker.session.timeout.ms", "broker.heartbeat.interval.ms"]);
+        let elects = precedes(["controller.quorum.election.timeout.ms", "controller.quorum.fetch.timeout.ms"]);
+        Ok((!timeout.is_zero()).then_some(SilenceConfig { timeout, fences, elects }))
     }
 
     fn listener_list(&self, key: &'static str, security: &SecurityMap) -> BuildResult<Vec<Listener>> {
@@ -265,6 +288,11 @@ impl<'a> ConfigBuilder<'a> {
             receive_buffer: self.buffer("socket.receive.buffer.bytes")?,
             backlog: clamp(self.number("socket.listen.backlog.size")?, 1, u32::MAX),
             controller_timeout: self.ms("request.timeout.ms")?,
+            telemetry_max_bytes: self.int("telemetry.max.bytes")?,
+            time_slice_us: self.unsigned("network.thread.time.slice.us")?,
+            linger_us: self.unsigned("network.thread.linger.us")?,
+            max_in_flight_ms: self.unsigned("max.in.flight.ms.per.connection")?,
+            setup_timeout: self.ms("socket.connection.setup.timeout.ms")?,
         })
     }
 
@@ -295,13 +323,20 @@ impl<'a> ConfigBuilder<'a> {
             metadata_dir: self.text("metadata.log.dir").map_or(first, PathBuf::from),
             dirs,
             cordoned_dirs: self.layers.list("cordoned.log.dirs").map(str::to_owned).collect(),
-            reserve_bytes: clamp(self.number("log.dir.reserve.bytes")?, 0, u64::MAX),
+            reserve_bytes: self.unsigned("log.dir.reserve.bytes")?,
             reserve_percent: clamp(self.number("log.dir.reserve.percent")?, 0, 100),
             retention_check_interval: self.ms("log.retention.check.interval.ms")?,
             initial_task_delay: self.ms("log.initial.task.delay.ms")?,
             flush_scheduler_interval: self.ms("log.flush.scheduler.interval.ms")?,
             open_files: usize::try_from(self.machine.open_files).unwrap_or(usize::MAX) / 10,
             recovery_threads: self.size("num.recovery.threads.per.data.dir")?,
+            scrub: self.scrub()?,
+            stall_timeout: self.ms("log.dir.stall.timeout.ms")?,
+            commit_interval: self.layers.get("log.group.commit.interval.us").ok().map(Duration::from_micros),
+            journal_bypass: self.layers.flag("log.journal.bypass.enable").ok(),
+            journal_bytes: self.layers.get("log.journal.bytes").ok(),
+            journal_dir: self.text("log.journal.dir").map(PathBuf::from),
+            tail_cache_bytes: self.unsigned("log.tail.cache.bytes")?,
         })
     }
 
@@ -309,7 +344,7 @@ impl<'a> ConfigBuilder<'a> {
         Ok(CleanerConfig {
             enabled: self.layers.flag("log.cleaner.enable")?,
             threads: self.size("log.cleaner.threads")?,
-            dedupe_buffer_bytes: clamp(self.number("log.cleaner.dedupe.buffer.size")?, 0, u64::MAX),
+            dedupe_buffer_bytes: self.unsigned("log.cleaner.dedupe.buffer.size")?,
             load_factor: self.layers.get("log.cleaner.io.buffer.load.factor")?,
             max_bytes_per_second: self.layers.get("log.cleaner.io.max.bytes.per.second")?,
             backoff: self.ms("log.cleaner.backoff.ms")?,
@@ -354,6 +389,7 @@ impl<'a> ConfigBuilder<'a> {
 
     fn groups(&self) -> BuildResult<GroupConfig> {
         Ok(GroupConfig {
+            background_threads: self.size("group.coordinator.background.threads")?,
             min_session_timeout: self.ms("group.min.session.timeout.ms")?,
             max_session_timeout: self.ms("group.max.session.timeout.ms")?,
             initial_rebalance_delay: self.ms("group.initial.rebalance.delay.ms")?,

@@ -3,8 +3,6 @@
 //! Names and defaults follow Kafka. Precedence for a broker key, highest first: per-broker dynamic, cluster-wide
 //! dynamic, static (file, environment, `--set`), built-in default. A topic override takes precedence over all of these.
 //! For the settings that elections rely on, the value stored in the metadata replaces the static one.
-//!
-//! This crate is internal to `goatq-broker`. Its items change between releases.
 
 #![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "an internal crate")]
 
@@ -12,8 +10,6 @@ pub mod broker;
 mod build;
 pub mod check;
 pub mod client_metrics;
-mod clocks;
-mod compat;
 pub mod describe;
 pub mod group;
 pub mod http;
@@ -29,15 +25,13 @@ pub mod overrides;
 pub mod partitioner;
 pub mod queue;
 mod quorum;
-mod restarts;
 mod rules;
 pub mod safeguards;
 mod sasl;
 pub mod schemas;
-mod scrub;
+pub mod scrub;
 pub mod security;
 pub mod settings;
-mod silence;
 pub mod sqs;
 pub mod table;
 pub mod throttled;

@@ -147,36 +147,6 @@ impl LiveConfig {
         self.machine.cores.max(configured.unwrap_or(1))
     }
 
-    /// Returns `log.tail.cache.bytes`.
-    pub fn tail_cache_bytes(&self) -> u64 {
-        self.setting_or_default("log.tail.cache.bytes")
-    }
-
-    /// Returns `log.journal.dir`.
-    pub fn journal_dir(&self) -> Option<&std::path::Path> {
-        self.settings.get("log.journal.dir").map(str::trim).filter(|dir| !dir.is_empty()).map(std::path::Path::new)
-    }
-
-    /// Returns `log.journal.bytes`.
-    pub fn journal_bytes(&self) -> Option<u64> {
-        self.setting("log.journal.bytes").ok()
-    }
-
-    /// Returns `log.journal.bypass.enable`, if it is set.
-    pub fn journal_bypass(&self) -> Option<bool> {
-        self.with_layers(|layers| layers.flag("log.journal.bypass.enable")).ok()
-    }
-
-    /// Returns `num.replica.fetchers`.
-    pub fn replica_fetchers(&self) -> u32 {
-        self.setting_or_default::<u32>("num.replica.fetchers").max(1)
-    }
-
-    /// Returns `log.dir.stall.timeout.ms`.
-    pub fn stall_timeout(&self) -> std::time::Duration {
-        std::time::Duration::from_millis(self.setting_or_default("log.dir.stall.timeout.ms"))
-    }
-
     /// Returns `secrets.encryption.keys`.
     pub fn keyring(&self) -> &Keyring {
         &self.settings.references.keyring
@@ -231,22 +201,6 @@ impl LiveConfig {
         let dynamic = current.dynamic.clone();
         drop(current);
         read(&Layers { settings: &settings, dynamic: &dynamic })
-    }
-
-    /// Parses the current value of a broker key.
-    ///
-    /// # Errors
-    /// Fails if the key is unset, or was stored without validation.
-    pub fn setting<T: std::str::FromStr>(&self, key: &'static str) -> Result<T, crate::check::InvalidValue> {
-        debug_assert!(crate::table::broker_key(key).is_some(), "{key} is not a broker key");
-        self.with_layers(|layers| layers.get(key))
-    }
-
-    /// Like [`Self::setting`], for a key with a default. The default also replaces an unreadable value.
-    pub fn setting_or_default<T: std::str::FromStr + Default>(&self, key: &'static str) -> T {
-        let default = || self.settings.default_of(key)?.parse().ok();
-        debug_assert!(default().is_some(), "{key} has no default of this type");
-        self.setting(key).ok().or_else(default).unwrap_or_default()
     }
 
     /// Returns the effective configuration of a group with these overrides.

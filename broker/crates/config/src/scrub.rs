@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::LiveConfig;
+use super::build::{BuildResult, ConfigBuilder};
 use super::layers::Source;
 
 const RATE: &str = "log.scrub.bytes.per.second";
@@ -11,40 +11,44 @@ const READ_SECONDS: u64 = 7 * 24 * 3600;
 /// Lowers the default's minimum, which only makes the passes over small logs end sooner.
 const BUSY_DIVISOR: u64 = 16;
 
-impl LiveConfig {
-    /// Returns `log.scrub.bytes.per.second`. 0 means that the scrubber is off.
-    pub fn scrub_rate(&self) -> u64 {
-        self.setting_or_default(RATE)
-    }
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ScrubConfig {
+    /// `log.scrub.bytes.per.second`. 0 means that the scrubber is off.
+    pub rate: u64,
+    is_rate_set: bool,
+    /// `log.scrub.interval.ms`.
+    pub interval: Duration,
+}
 
-    /// Returns the rate of a broker that stores this much. Only the default depends on that.
-    pub fn scrub_rate_for(&self, stored_bytes: u64) -> u64 {
-        self.scaled_scrub_rate(stored_bytes, 1)
+impl ConfigBuilder<'_> {
+    pub(super) fn scrub(&self) -> BuildResult<ScrubConfig> {
+        Ok(ScrubConfig {
+            rate: self.layers.get(RATE)?,
+            is_rate_set: self.layers.values(&[RATE]).iter().any(|it| it.source != Source::Default),
+            interval: self.ms("log.scrub.interval.ms")?,
+        })
     }
+}
 
-    /// Like [`Self::scrub_rate_for`], while producers need all of a disk's bandwidth.
-    pub fn busy_scrub_rate_for(&self, stored_bytes: u64) -> u64 {
-        self.scaled_scrub_rate(stored_bytes, BUSY_DIVISOR)
-    }
-
-    fn scaled_scrub_rate(&self, stored_bytes: u64, divisor: u64) -> u64 {
-        let is_set = self.with_layers(|layers| layers.values(&[RATE]).iter().any(|it| it.source != Source::Default));
-        if is_set { self.scrub_rate() } else { (self.scrub_rate() / divisor).max(stored_bytes / READ_SECONDS) }
-    }
-
-    /// Returns `log.scrub.interval.ms`.
-    pub fn scrub_interval(&self) -> Duration {
-        Duration::from_millis(self.setting_or_default("log.scrub.interval.ms"))
+impl ScrubConfig {
+    /// Returns the rate of a broker that stores this much. `is_busy` says that producers need all of a disk's
+    /// bandwidth. Only the default depends on either.
+    pub fn rate_for(&self, stored_bytes: u64, is_busy: bool) -> u64 {
+        if self.is_rate_set {
+            return self.rate;
+        }
+        let least = if is_busy { self.rate / BUSY_DIVISOR } else { self.rate };
+        least.max(stored_bytes / READ_SECONDS)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Settings;
     use crate::layers::Dynamic;
     use crate::machine::Machine;
     use crate::settings::{Entry, Origin};
+    use crate::{LiveConfig, Settings};
 
     #[test]
     fn only_the_default_rate_follows_the_stored_bytes() {
@@ -52,7 +56,7 @@ mod tests {
             let entry = value.map(|value| Entry { name: RATE.into(), value: value.into(), origin: Origin::Program });
             let live = LiveConfig::new(Settings::new(entry).unwrap(), Machine::default()).unwrap();
             [1 << 30, 10 << 40]
-                .map(|stored| [live.scrub_rate_for(stored) >> 20, live.busy_scrub_rate_for(stored) >> 20])
+                .map(|stored| [false, true].map(|is_busy| live.current().log.scrub.rate_for(stored, is_busy) >> 20))
         };
         assert_eq!([None, Some("4194304"), Some("0")].map(rates), [[[4, 0], [17, 17]], [[4; 2]; 2], [[0; 2]; 2]]);
     }
@@ -60,7 +64,7 @@ mod tests {
     #[test]
     fn an_unreadable_rate_leaves_the_scrubber_on() {
         let live = LiveConfig::new(Settings::new(None).unwrap(), Machine::default()).unwrap();
-        live.apply(Dynamic { cluster: [(RATE.into(), "fast".into())].into(), ..Dynamic::default() }).unwrap();
-        assert_eq!(live.scrub_rate(), 4 << 20);
+        live.apply_usable(Dynamic { cluster: [(RATE.into(), "fast".into())].into(), ..Dynamic::default() });
+        assert_eq!(live.current().log.scrub.rate, 4 << 20);
     }
 }

@@ -58,7 +58,12 @@ fn tables_are_sorted_and_defaults_are_valid() {
 #[test]
 fn explicit_timeouts_turn_silence_detection_off() {
     let silence = |pairs: &[(&str, &str)]| {
-        live(pairs).unwrap().silence().map(|config| (config.timeout.as_millis(), config.fences, config.elects))
+        live(pairs)
+            .unwrap()
+            .current()
+            .quorum
+            .silence
+            .map(|config| (config.timeout.as_millis(), config.fences, config.elects))
     };
     let (session, election) =
         (("broker.session.timeout.ms", "9000"), ("controller.quorum.election.timeout.ms", "1000"));

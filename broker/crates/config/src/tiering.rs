@@ -132,14 +132,6 @@ impl LiveConfig {
     pub fn topic_tiering(&self, overrides: Option<&BTreeMap<String, String>>) -> TopicTiering {
         self.with_layers(|layers| TopicTiering::build(overrides.unwrap_or(&BTreeMap::new()), layers))
     }
-
-    pub fn remote_fetch_max_wait(&self) -> Duration {
-        Duration::from_millis(self.setting_or_default("remote.fetch.max.wait.ms"))
-    }
-
-    pub fn remote_list_offsets_timeout(&self) -> Duration {
-        Duration::from_millis(self.setting_or_default("remote.list.offsets.request.timeout.ms"))
-    }
 }
 
 fn store(layers: &Layers<'_>) -> Result<StoreSettings, String> {

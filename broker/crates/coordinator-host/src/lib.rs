@@ -4,8 +4,6 @@
 //! - [`placement`]: tracks which internal topic partitions this node coordinates.
 //! - `partition_log`: a partition as the log of a shard.
 //! - [`producer_ids`]: takes blocks of producer ids from the controller.
-//!
-//! This crate is internal to `goatq-broker`. Its items change between releases.
 
 #![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "an internal crate")]
 

@@ -4,8 +4,6 @@
 //! - [`group`]: groups and committed offsets, in `__consumer_offsets`.
 //! - [`txn`]: transactions, in `__transaction_state`.
 //! - [`share`]: share partition delivery state, in `__share_group_state`.
-//!
-//! This crate is internal to `goatq-broker`. Its items change between releases.
 
 #![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "an internal crate")]
 

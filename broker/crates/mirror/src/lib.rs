@@ -22,8 +22,6 @@
 //! | Appends to a mirrored log | `mirrored` in `goatq-partition` |
 //! | The private request | `goatq_rpc::mirror`, and its handler in `goatq-api` |
 //! | Commands | `mirror` in `goatq-cli` |
-//!
-//! This crate is internal to `goatq-broker`. Its items change between releases.
 
 #![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "an internal crate")]
 

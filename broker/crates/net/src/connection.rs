@@ -198,7 +198,7 @@ impl Connection {
                         return error.into();
                     }
                     if self.reader.eof {
-                        self.info.departure().report();
+                        self.info.departure.report();
                     }
                 }
                 () = wait_for_throttle(throttled_until), if throttled_until.is_some() => self.throttled_until = None,
@@ -239,7 +239,7 @@ impl Connection {
         if self.reader.frames.pending() == 0 {
             self.reader.release();
         }
-        if self.info.departure().scheduled_close().is_some_and(|time| time <= Instant::now()) {
+        if self.info.departure.scheduled_close().is_some_and(|time| time <= Instant::now()) {
             self.closing.get_or_insert(CloseReason::Idle);
         }
         let position = |bytes| Position { requests: observed.requests, bytes };
@@ -264,7 +264,7 @@ impl Connection {
         self.reader.frames.pending() > 0
             || !self.outbox.is_empty()
             || self.memory.is_on_probation()
-            || self.info.departure().scheduled_close().is_some()
+            || self.info.departure.scheduled_close().is_some()
     }
 
     fn tick_period(&self) -> Duration {
@@ -280,7 +280,7 @@ impl Connection {
     fn observe(&self) -> Observation {
         Observation {
             requests: self.requests,
-            in_flight: !self.in_flight.is_empty() || self.held.is_some() || self.info.departure().is_silence_expected(),
+            in_flight: !self.in_flight.is_empty() || self.held.is_some() || self.info.departure.is_silence_expected(),
             written: self.outbox.written(),
             unread: !self.outbox.is_empty(),
             frame: if self.may_read() && !self.reader.waiting { self.reader.frames.pending() } else { 0 },
@@ -312,7 +312,7 @@ impl Connection {
 
     /// Returns whether to read once during an exclusive request, which shows whether the peer has gone.
     fn watches_peer(&self) -> bool {
-        self.exclusive && self.info.departure().is_watched() && !self.reader.eof && self.reader.frames.pending() == 0
+        self.exclusive && self.info.departure.is_watched() && !self.reader.eof && self.reader.frames.pending() == 0
     }
 
     /// Returns the close reason once all started requests have completed and their responses are written.
@@ -438,7 +438,7 @@ impl Connection {
     /// Mutes the connection for the throttle time that a handler has set, if any.
     fn apply_throttle(&mut self) {
         self.throttled_until =
-            self.info.throttle_time().take().map(|time| Instant::now() + time).max(self.throttled_until);
+            self.info.throttle_time.take().map(|time| Instant::now() + time).max(self.throttled_until);
     }
 
     fn respond(&mut self, outcome: Outcome) {

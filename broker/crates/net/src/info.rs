@@ -36,30 +36,39 @@ pub struct ConnectionInfo {
     /// The timer for this connection's delayed requests.
     pub timer: LazyTimer,
     /// Values that are dropped when the connection closes.
-    pub keepsake: DisconnectGuard,
+    pub extensions: Extensions,
     /// The pending throttle time.
-    pub rest: ThrottleTime,
+    pub throttle_time: ThrottleTime,
+    /// Lets a waiting request find out that its peer has gone.
+    pub departure: Departure,
+    latest_holder: Mutex<Holder>,
+    is_node: AtomicBool,
+    /// The requests without a response, since the last one that waited for the disk.
+    unawaited_bytes: AtomicU64,
 }
 
 impl ConnectionInfo {
-    /// Returns the values that live until the connection closes.
-    pub fn extensions(&self) -> &DisconnectGuard {
-        &self.keepsake
-    }
-
-    /// Returns the pending throttle time.
-    pub fn throttle_time(&self) -> &ThrottleTime {
-        &self.rest
-    }
-
-    /// Lets a waiting request find out that its peer has gone.
-    pub fn departure(&self) -> &Departure {
-        &self.extensions().departure
+    /// Returns the state of a connection that has sent no request yet.
+    pub fn new(id: u64, listener: String, peer: SocketAddr, login: Login) -> Self {
+        Self {
+            id,
+            listener,
+            peer,
+            login,
+            node: OnceLock::new(),
+            timer: LazyTimer::default(),
+            extensions: Extensions::default(),
+            throttle_time: ThrottleTime::default(),
+            departure: Departure::default(),
+            latest_holder: Mutex::default(),
+            is_node: AtomicBool::new(false),
+            unawaited_bytes: AtomicU64::new(0),
+        }
     }
 
     /// Returns the client of a request with this client id, in whose name the node holds memory.
     pub fn holder(&self, client_id: &str) -> Holder {
-        let mut latest = self.extensions().peer.latest.lock();
+        let mut latest = self.latest_holder.lock();
         if !latest.is(self.login.principal(), client_id) {
             *latest = Holder::new(self.login.principal(), client_id);
         }
@@ -68,12 +77,12 @@ impl ConnectionInfo {
 
     /// Counts a request that gets no response. Returns whether it must wait for the disk, to slow its client down.
     pub fn is_due_to_wait(&self, bytes: u64) -> bool {
-        self.extensions().unawaited_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes >= MAX_UNAWAITED_BYTES
+        self.unawaited_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes >= MAX_UNAWAITED_BYTES
     }
 
     /// Returns the bytes that a waiting request stands for: its own, and if it is due to wait, those before it.
     pub(crate) fn take_awaited_bytes(&self, own_bytes: usize) -> usize {
-        let unawaited = &self.extensions().unawaited_bytes;
+        let unawaited = &self.unawaited_bytes;
         if unawaited.load(Ordering::Relaxed) < MAX_UNAWAITED_BYTES {
             return own_bytes;
         }
@@ -81,15 +90,15 @@ impl ConnectionInfo {
     }
 
     pub(crate) fn latest_holder(&self) -> Holder {
-        self.extensions().peer.latest.lock().clone()
+        self.latest_holder.lock().clone()
     }
 
     pub(crate) fn set_node(&self) {
-        self.extensions().peer.is_node.store(true, Ordering::Relaxed);
+        self.is_node.store(true, Ordering::Relaxed);
     }
 
     pub(crate) fn is_node(&self) -> bool {
-        self.extensions().peer.is_node.load(Ordering::Relaxed)
+        self.is_node.load(Ordering::Relaxed)
     }
 
     /// The id for a request of an HTTP client. Its `listener` only selects endpoints, and grants nothing.
@@ -171,24 +180,13 @@ impl ThrottleTime {
     }
 }
 
-/// Holds one value per type until the connection closes, so that its `Drop` can react to the disconnect. It also has
-/// the private state of [`ConnectionInfo`], which is released and cannot grow.
+/// Holds one value per type until the connection closes, so that its `Drop` can react to the disconnect.
 #[derive(Default)]
-pub struct DisconnectGuard {
+pub struct Extensions {
     values: Mutex<Vec<Box<dyn Any + Send + Sync>>>,
-    departure: Departure,
-    peer: Identity,
-    /// The requests without a response, since the last one that waited for the disk.
-    unawaited_bytes: AtomicU64,
 }
 
-#[derive(Default)]
-struct Identity {
-    latest: Mutex<Holder>,
-    is_node: AtomicBool,
-}
-
-impl DisconnectGuard {
+impl Extensions {
     /// Stores the result of `make`, unless a value of its type is already stored.
     pub fn keep<T: Any + Send + Sync>(&self, make: impl FnOnce() -> T) {
         let mut values = self.values.lock();
@@ -203,8 +201,8 @@ impl DisconnectGuard {
     }
 }
 
-impl fmt::Debug for DisconnectGuard {
+impl fmt::Debug for Extensions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(if self.values.lock().is_empty() { "DisconnectGuard" } else { "DisconnectGuard(..)" })
+        f.write_str(if self.values.lock().is_empty() { "Extensions" } else { "Extensions(..)" })
     }
 }

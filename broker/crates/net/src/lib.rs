@@ -1,13 +1,10 @@
 //! Listeners, connections and framing. This layer is independent of the APIs: a [`Service`] handles the frames.
-//!
-//! This crate is internal to `goatq-broker`. Its items change between releases.
 
 #![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "an internal crate")]
 
 pub mod certificates;
 pub mod client;
 pub mod close;
-mod compat;
 pub mod connection;
 pub mod credentials;
 pub mod deadlines;
@@ -30,7 +27,7 @@ pub mod transport;
 pub use close::CloseReason;
 pub use connection::ConnectionConfig;
 pub use deadlines::DeadlineConfig;
-pub use info::{ConnectionInfo, DisconnectGuard};
+pub use info::ConnectionInfo;
 pub use limits::LimitConfig;
 pub use memory::ALLOWANCE;
 pub use server::{BindError, BoundListeners, ListenerSecurity, NetConfig, Server};

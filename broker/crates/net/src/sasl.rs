@@ -17,7 +17,7 @@ use goatq_protocol::message::{
     SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
 };
 use goatq_protocol::wire::{DecodeError, Versioned};
-use goatq_protocol::{ApiKey, ErrorCode, KafkaApi};
+use goatq_protocol::{ApiKey, ErrorCode};
 use goatq_runtime::clock::Clock;
 use goatq_runtime::telemetry::log_limiter::LogLimiter;
 use goatq_runtime::telemetry::metrics::Metrics;
@@ -65,13 +65,12 @@ impl SaslServer {
     }
 
     /// Checks that the connection's authentication state allows a request.
-    pub fn admit(&self, connection: &ConnectionInfo, api: KafkaApi) -> Result<(), CloseReason> {
-        let key = api.released_key();
+    pub fn admit(&self, connection: &ConnectionInfo, key: ApiKey) -> Result<(), CloseReason> {
         if self.has_session(connection) || connection.login.admits_without_session(key) {
             Ok(())
         } else if connection.login.is_done() {
             Err(CloseReason::InvalidRequest(format!(
-                "{api} after the SASL session expired; the client must log in again"
+                "{key} after the SASL session expired; the client must log in again"
             )))
         } else {
             Err(CloseReason::NotProved(key))

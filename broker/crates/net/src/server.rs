@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use goatq_auth::login::Login;
@@ -24,12 +24,11 @@ use tokio_util::task::TaskTracker;
 use super::close::{CloseReason, Fault};
 use super::connection::{Connection, ConnectionConfig, Shared};
 use super::handshakes::Handshake;
-use super::info::{ConnectionInfo, DisconnectGuard, ThrottleTime};
+use super::info::ConnectionInfo;
 use super::limits::{Accepting, Admission, ConnectionLimits, LimitConfig};
 use super::memory::{ConnectionMemory, ServerMemory};
 use super::policy::ListenerPolicy;
 use super::service::Service;
-use super::timer::LazyTimer;
 use super::transport::{Incoming, Listener, SocketConfig, Transport};
 
 /// Backoff after an accept error that is not specific to one connection, such as running out of file descriptors.
@@ -307,16 +306,7 @@ impl Acceptor {
             policy: self.policy.clone(),
             counts: Arc::clone(&self.counts),
         };
-        let info = ConnectionInfo {
-            id,
-            listener: self.name.clone(),
-            peer,
-            login: Login::new(self.login),
-            node: OnceLock::new(),
-            timer: LazyTimer::default(),
-            keepsake: DisconnectGuard::default(),
-            rest: ThrottleTime::default(),
-        };
+        let info = ConnectionInfo::new(id, self.name.clone(), peer, Login::new(self.login));
         let worker = state.workers.assign(id);
         let handshakes = self.policy.as_ref().and_then(|policy| policy.handshakes.as_ref());
         let handshake = handshakes.map(|handshakes| handshakes.begin(id));

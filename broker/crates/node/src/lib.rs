@@ -1,8 +1,6 @@
 //! A running node's state, and its schema registry.
 //!
 //! [`Node`] is what API handlers reach. [`schemas`] runs the schema registry.
-//!
-//! This crate is internal to `goatq-broker`. Its items change between releases.
 
 #![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "an internal crate")]
 

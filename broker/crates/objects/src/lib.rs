@@ -3,8 +3,6 @@
 //! 1. Every key starts with the cluster id, so clusters can share a bucket.
 //! 2. A segment object is never overwritten: each upload has its own id.
 //! 3. A reader returns only checked bytes. The manifest's [`Seal`] covers the footer, which covers each block.
-//!
-//! This crate is internal to `goatq-broker`. Its items change between releases.
 
 #![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "an internal crate")]
 

@@ -10,7 +10,7 @@ use goatq_protocol::wire::Records;
 use goatq_runtime::purgatory::{OffsetGate, Purgatory, Signal};
 use goatq_runtime::resources::{Exhausted, Holder};
 use goatq_storage::error::AppendError as LogAppendError;
-use goatq_storage::log::{AppendSource, Origin, WriteOptions};
+use goatq_storage::log::{AppendOptions, Origin};
 use goatq_storage::transaction::VerificationGuard;
 
 use crate::replication::leader::Leader;
@@ -62,11 +62,11 @@ impl BatchSource {
         matches!(self, Self::Client | Self::ClientReusingSequence { .. })
     }
 
-    fn origin(self) -> AppendSource {
+    fn origin(self) -> Origin {
         match self {
-            Self::Client => AppendSource::Client,
-            Self::ClientReusingSequence { .. } => AppendSource::ClientReusingSequence,
-            Self::Coordinator => AppendSource::Coordinator,
+            Self::Client => Origin::Client,
+            Self::ClientReusingSequence { .. } => Origin::ClientReusingSequence,
+            Self::Coordinator => Origin::Coordinator,
         }
     }
 }
@@ -182,7 +182,7 @@ impl Partition {
         now_ms: i64,
         check: impl FnOnce() -> Result<(), AppendError>,
     ) -> Result<Appended, AppendError> {
-        // The disk may have stalled since the permit, and the released appends take none.
+        // The disk may have stalled since the permit.
         self.check_not_stalled()?;
         let appends = self.appends.lock();
         let leader = self.leader.lock();
@@ -211,13 +211,12 @@ impl Partition {
         if source.is_client() && header.has_producer_id() {
             self.inherited_batches.lock().save(header.producer_id, &self.log(), &self.memory);
         }
-        let appended =
-            match self.log().append_batches(vec![batch], WriteOptions { leader_epoch: epoch, origin, now_ms }) {
-                Err(error @ LogAppendError::OutOfOrderSequence { .. }) => {
-                    self.inherited_batches.lock().find(&header, &self.log()).ok_or(error)?
-                }
-                result => result?,
-            };
+        let appended = match self.log().append(vec![batch], AppendOptions { leader_epoch: epoch, origin, now_ms }) {
+            Err(error @ LogAppendError::OutOfOrderSequence { .. }) => {
+                self.inherited_batches.lock().find(&header, &self.log()).ok_or(error)?
+            }
+            result => result?,
+        };
         if !alone {
             self.log_end.advance(self.log().log_end_offset());
         }
@@ -247,7 +246,6 @@ impl Partition {
         guard: Option<VerificationGuard>,
         now_ms: i64,
     ) -> Result<Appended, InternalAppendError> {
-        self.log().make_room_without_waiting(Origin::Coordinator).map_err(AppendError::from)?;
         self.append_internal_within(self.config().max_message_bytes, batch, guard, now_ms)
     }
 

@@ -12,12 +12,6 @@ pub enum AppendError {
     /// This node does not lead the partition.
     #[error("this node is not the leader of the partition")]
     NotLeader,
-    /// This node is shutting down and is handing over leadership.
-    #[error("this node is handing over leadership of the partition")]
-    HandsOver {
-        /// The epoch that is about to end.
-        leader_epoch: i32,
-    },
     /// Fewer replicas are in sync than the topic demands for `acks=all`.
     #[error("ISR size is {in_sync}, but min.insync.replicas requires {wanted}")]
     NotEnoughReplicas {

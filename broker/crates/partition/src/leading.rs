@@ -211,10 +211,8 @@ impl Partition {
     /// Releases the leader lock, then applies the state machine's effects.
     pub(crate) fn apply_effects(&self, leader: BriefGuard<'_, Option<Leader>>, effects: Option<Effects>) {
         let Some(Effects { high_watermark, proposal }) = effects else { return };
-        if leader.as_ref().zip(high_watermark).is_some_and(|(leader, end)| end > leader.synced_by_all())
-            && let Some(counts) = self.majority_counts.get()
-        {
-            counts.commits.add(1);
+        if leader.as_ref().zip(high_watermark).is_some_and(|(leader, end)| end > leader.synced_by_all()) {
+            self.context.counts.majority_commits.add(1);
         }
         drop(leader);
         self.publish(high_watermark);

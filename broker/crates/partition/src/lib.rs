@@ -3,13 +3,10 @@
 //! [`Partition`] builds on [`replication`] (the pure leader and follower rules), [`fetch`] (sessions and read
 //! planning) and [`remote`] (the part of a partition that is in the object store). The other modules
 //! each add one job to it, such as `append` and `read`.
-//!
-//! This crate is internal to `goatq-broker`. Its items change between releases.
 
 #![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "an internal crate")]
 
 mod append;
-mod compat;
 pub mod directories;
 mod disk;
 mod error;

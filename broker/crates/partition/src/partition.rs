@@ -12,8 +12,8 @@
 //! later be committed with a different record.
 
 use std::fmt;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, Ordering};
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use goatq_config::TopicConfig;
@@ -23,7 +23,7 @@ use goatq_controller::topic_name;
 use goatq_protocol::Uuid;
 use goatq_runtime::purgatory::{OffsetGate, Purgatory};
 use goatq_runtime::telemetry::log_limiter::SharedLogLimiter;
-use goatq_runtime::telemetry::metrics::replication::{MajorityCounts, ReplicationCounts};
+use goatq_runtime::telemetry::metrics::replication::ReplicationCounts;
 use goatq_runtime::telemetry::metrics::topics::TopicCounts;
 use goatq_storage::config::Durability;
 use goatq_storage::error::LogError;
@@ -114,15 +114,12 @@ pub struct Partition {
     pub(crate) log: RwLock<Arc<Log>>,
     pub(crate) config: RwLock<Arc<TopicConfig>>,
     pub(crate) counts: Arc<TopicCounts>,
-    pub(crate) majority_counts: OnceLock<Arc<MajorityCounts>>,
     /// `None` if this node is the leader or there is no leader.
     pub(crate) follower: Mutex<Option<Follower>>,
     /// Held while a leader changes its log. A switch can thus keep it unchanged without the leader lock.
     pub(crate) appends: Mutex<()>,
     pub(crate) permits: Mutex<Permits>,
     pub(crate) permits_changed: Notify,
-    /// Orders the released [`Self::append_client`], which takes no permit, with [`Self::hand_over`].
-    pub(crate) released_appends: RwLock<()>,
     /// `None` unless this node is the leader.
     pub(crate) leader: BriefMutex<Option<Leader>>,
     pub(crate) is_leader: AtomicBool,
@@ -191,12 +188,10 @@ impl Partition {
             context,
             config: RwLock::new(config),
             counts,
-            majority_counts: OnceLock::new(),
             follower: Mutex::new(None),
             appends: Mutex::new(()),
             permits: Mutex::default(),
             permits_changed: Notify::new(),
-            released_appends: RwLock::default(),
             leader: BriefMutex::new(None),
             memory: ProducerMemory::of(log.resources()).unwrap_or_default(),
             verification_guards: Mutex::default(),
@@ -301,11 +296,6 @@ impl Partition {
     /// Returns the topic's counters.
     pub fn counts(&self) -> &Arc<TopicCounts> {
         &self.counts
-    }
-
-    /// Adds the node's counters, for which the released [`PartitionContext`] has no field.
-    pub fn set_majority_counts(&self, counts: Arc<MajorityCounts>) {
-        self.majority_counts.get_or_init(|| counts);
     }
 
     /// Returns whether this node is the leader.

@@ -1,8 +1,7 @@
 //! The *switch* to a copy of the log, which ends a move between log directories.
 //!
 //! A switch locks out appends for about ten syncs, which takes seconds on a saturated disk. It therefore withholds
-//! [permits](crate::permit), for which writers wait without blocking their thread. The released appends take no permit,
-//! and block on the locks.
+//! [permits](crate::permit), for which writers wait without blocking their thread.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -18,8 +18,6 @@
 //! | Checks at produce, and deduplication | `queue` in `goatq-partition` |
 //! | Requests | `share_fetch`, `share_acknowledge` and `queue_*` in `goatq-api`; `goatq-sqs` |
 //! | Commands | `queue` in `goatq-cli`; `queue_setup`, `worker` and `redrive` in `goatq-admin` |
-//!
-//! This crate is internal to `goatq-broker`. Its items change between releases.
 
 #![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "an internal crate")]
 

@@ -10,8 +10,6 @@
 //! | Parsing schemas, compatibility and decoding records | `goatq-schema` |
 //! | Reading and writing `_schemas`, and validating records | `schemas` in `goatq-node` |
 //! | Commands | `schema` in `goatq-cli`; `schemas` in `goatq-admin` |
-//!
-//! This crate is internal to `goatq-broker`. Its items change between releases.
 
 #![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "an internal crate")]
 

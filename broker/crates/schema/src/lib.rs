@@ -2,8 +2,6 @@
 //!
 //! Ids and GUIDs depend on the printed text, so each format prints as Confluent's registry does. Nothing here reads a
 //! file or the network: a schema can name only its [`Dependency`]s and Protobuf's built-in imports.
-//!
-//! This crate is internal to `goatq-broker`. Its items change between releases.
 
 #![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "an internal crate")]
 

@@ -8,8 +8,6 @@
 //! - [`actions`] has SQS's operations. Each gets a [`call::Call`], which finds a [`queue`] and reaches its [`leaders`].
 //! - [`record`] and [`attributes`] map messages to records, and queue attributes to group configs.
 //! - [`waiting`] holds the long polls, and [`parked`] their connections. [`mover`] runs move tasks.
-//!
-//! This crate is internal to `goatq-broker`. Its items change between releases.
 
 #![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "an internal crate")]
 

@@ -24,7 +24,7 @@ use goatq_controller::decide::brokers::RegisterBroker;
 use goatq_controller::feature::SupportedFeatures;
 use goatq_controller::image::Endpoint;
 use goatq_controller::planted::Planted;
-use goatq_controller::service::{ClusterConfig, HostNode, MetadataStorage, QuorumNode, QuorumTiming, UNKNOWN_NODE};
+use goatq_controller::service::{ClusterConfig, LocalNode, MetadataStorage, QuorumNode, QuorumTiming, UNKNOWN_NODE};
 use goatq_net::connection::ConnectionConfig;
 use goatq_net::server::{NetConfig, Server};
 use goatq_net::service::Service;
@@ -186,11 +186,11 @@ pub(super) async fn start_controller(
     };
     let has_partitions = dirs.data.iter().any(|dir| !dir.found().is_empty());
     let host =
-        HostNode { is_broker: config.quorum.is_broker, is_controller: config.quorum.is_controller, has_partitions };
+        LocalNode { is_broker: config.quorum.is_broker, is_controller: config.quorum.is_controller, has_partitions };
     starting.metrics.collect_from(peers.traffic());
-    let controller = Controller::start_on_host(cluster, host, storage, validator, peers.clone()).await?;
+    let controller = Controller::start(cluster, host, storage, validator, peers.clone()).await?;
     starting.dialer.use_addresses(controller.recent_addresses());
-    if let Some(silence) = starting.config.silence().filter(|_| !is_standalone) {
+    if let Some(silence) = starting.config.current().quorum.silence.filter(|_| !is_standalone) {
         peers.runtime().spawn(controller.clone().detect_silence(silence));
     }
     if !config.quorum.is_controller {

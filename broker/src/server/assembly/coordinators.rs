@@ -52,7 +52,7 @@ pub(super) fn start(
     let config = starting.config.current();
     let node_id = config.identity.node_id;
     let streams = starting.config.with_layers(|layers| StreamsSettings::build(None, layers));
-    let threads = starting.config.setting_or_default("group.coordinator.background.threads");
+    let threads = starting.config.current().groups.background_threads;
     let groups = Arc::new(GroupCoordinator::new(GroupParts {
         node_id,
         groups: config.groups.clone(),

@@ -37,14 +37,14 @@ pub(super) fn start(starting: &StartupContext, dirs: &OpenDirs, workers: &Arc<Wo
         background = background.on_thread("disk-watch");
         let paths = dirs.all().iter().map(|dir| dir.path().to_owned()).collect();
         background.spawn(inodes::watch(node_id, paths, few_inodes.clone()));
-        if !starting.config.stall_timeout().is_zero() {
+        if !starting.config.current().log.stall_timeout.is_zero() {
             for dir in dirs.all() {
                 background.spawn(slow_disk::watch(dir, starting.offload));
             }
         }
     }
     let threads = (background.clone(), starting.offload);
-    let mut watch = StallWatch::new(dirs.all(), starting.config.stall_timeout(), workers.clone(), threads);
+    let mut watch = StallWatch::new(dirs.all(), starting.config.current().log.stall_timeout, workers.clone(), threads);
     let mut devices: Vec<_> = dirs.all().iter().map(|dir| Device::of(dir.path(), starting.offload)).collect();
     let health = starting.health.clone();
     let dirs = dirs.clone();

@@ -44,7 +44,7 @@ pub(super) fn net_config(live: &LiveConfig) -> NetConfig {
         idle: config.idle_timeout,
         frame: config.frame_timeout,
         stalled: config.send_timeout,
-        login: defaults.login.max(live.connection_setup_timeout()),
+        login: defaults.login.max(live.current().network.setup_timeout),
         ..defaults
     };
     NetConfig {

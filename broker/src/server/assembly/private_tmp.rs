@@ -35,7 +35,7 @@ fn data_dirs(live: &LiveConfig) -> Vec<(&'static str, PathBuf)> {
     let store = live.tiering().store.ok();
     let others = [
         ("metadata.log.dir", Some(config.log.metadata_dir.as_path())),
-        ("log.journal.dir", live.journal_dir()),
+        ("log.journal.dir", config.log.journal_dir.as_deref()),
         ("remote.log.storage.url", store.as_ref().and_then(|store| store.directory())),
     ];
     let mut dirs: Vec<_> = config.log.dirs.iter().map(|dir| ("log.dirs", dir.clone())).collect();

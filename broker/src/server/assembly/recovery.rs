@@ -38,17 +38,12 @@ struct Remains<'a> {
 }
 
 /// Plans a recovery with this node as the survivor, and passes `confirm` a report of what may be lost. Rebuilds the
-/// quorum if `confirm` returns true.
+/// quorum if `confirm` returns true. Goes on although the brokers in `absent` do not respond.
 ///
 /// # Errors
 /// The node is running or has no metadata log, the quorum is not lost, or another node has or may have newer metadata
 /// that this node cannot copy.
-pub async fn recover_quorum(options: NodeOptions, confirm: impl FnOnce(&str) -> bool) -> anyhow::Result<()> {
-    recover_without(options, &[], confirm).await
-}
-
-/// Like [`recover_quorum`], but goes on although the brokers in `absent` do not respond.
-pub(crate) async fn recover_without(
+pub async fn recover_quorum(
     options: NodeOptions,
     absent: &[i32],
     confirm: impl FnOnce(&str) -> bool,

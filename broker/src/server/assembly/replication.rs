@@ -117,7 +117,7 @@ pub(super) fn start_recoveries(
     repairer: Arc<SegmentRepairer>,
 ) {
     starting.spawn_until_cancelled(repairer.clone().restore_lost_ends());
-    let counts = node.metrics.majority.clone();
+    let counts = node.metrics.replication.clone();
     let recovery = CrashRecovery { repairer, registration, health: starting.health.clone(), counts };
     starting.spawn_until_cancelled(recovery.run());
 }
@@ -142,7 +142,7 @@ pub(super) fn watch_pauses(starting: &StartupContext, node: &Node, registration:
     let session = quorum.session_timeout;
     // The last beacon was sent some time before the pause. Without beacons, the controller can still fence this broker
     // together with another, after two election timeouts.
-    let silence = node.config.silence().map_or(Duration::MAX, |silence| silence.timeout / 5 * 4);
+    let silence = node.config.current().quorum.silence.map_or(Duration::MAX, |silence| silence.timeout / 5 * 4);
     let limit = silence.min(quorum.election_timeout).min(session / 2);
     let watch = node.applied.pauses().clone().watch(limit, session, move || refresh_metadata(registration.clone()));
     let _context = runtime.enter();

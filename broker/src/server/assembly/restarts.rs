@@ -20,11 +20,11 @@ pub(super) fn start(starting: &StartupContext, node: &Node) -> Option<StopTurn> 
         let hold = hold_readiness(controller.clone(), config.quorum.auto_join, starting.health.clone());
         starting.spawn_until_cancelled(hold);
     }
-    let max_wait = node.config.max_stop_wait();
+    let max_wait = node.config.current().quorum.max_stop_wait;
     if max_wait.is_zero() || !config.quorum.is_broker {
         return None;
     }
-    let turn = StopTurn::new(controller.clone(), max_wait, node.config.dns_cache_time());
+    let turn = StopTurn::new(controller.clone(), max_wait, node.config.current().quorum.dns_cache_time);
     starting.spawn_until_cancelled(turn.clone().watch_brokers());
     Some(turn)
 }

@@ -97,6 +97,8 @@ pub struct NodeOptions {
     /// Random seed. Take it from the OS so that generated ids do not collide with other nodes'; simulations use a fixed
     /// one.
     pub seed: [u8; 32],
+    /// Replaces the configured object store. Always `None` outside simulations.
+    pub store: Option<Bucket>,
     /// A deliberately injected bug. Always `None` outside simulations.
     pub planted: Option<Planted>,
 }
@@ -135,13 +137,16 @@ pub(super) struct StartupContext {
 }
 
 impl StartupContext {
-    async fn new(options: &NodeOptions, bucket: Option<Bucket>, cancel: CancellationToken) -> Result<Self, StartError> {
+    async fn new(options: &NodeOptions, cancel: CancellationToken) -> Result<Self, StartError> {
         let config = Arc::new(LiveConfig::new(options.settings.clone(), options.machine.clone())?);
         let initial_config = config.current();
         let mut seeds = StdRng::from_seed(options.seed);
         let metrics = Arc::new(Metrics::new());
         let audit = Arc::new(AuditLog::new(options.clock.clone()));
-        let clock = Arc::new(CheckedClock::new(options.clock.clone(), config.max_clock_skew_ms()));
+        let quorum = &initial_config.quorum;
+        let compares_clocks = quorum.max_clock_skew_ms > 0 && !quorum.is_standalone(initial_config.identity.node_id);
+        let clock =
+            Arc::new(CheckedClock::new(options.clock.clone(), compares_clocks.then_some(quorum.max_clock_skew_ms)));
         metrics.collect_from(ClockMetrics(clock.clone()));
         let health = Arc::new(Health::default());
         if initial_config.quorum.is_broker {
@@ -158,7 +163,7 @@ impl StartupContext {
         tracker.spawn(cancel.clone().run_until_cancelled_owned(limits));
         let background = Background::current(tracker.clone(), cancel.clone());
         Ok(Self {
-            remote_store: super::tiering::store(&config, bucket, background, options.offload),
+            remote_store: super::tiering::store(&config, options.store.clone(), background, options.offload),
             certificates: keys.certificates,
             dialer: keys.dialer,
             users: keys.users,
@@ -203,25 +208,14 @@ fn next_seed(seeds: &mut StdRng) -> [u8; 32] {
     seed
 }
 
-/// Runs the startup sequence. Must be called from a Tokio runtime, on which the node's tasks then run.
-///
-/// # Errors
-/// See [`StartError`]. Components already started are stopped, and the log directories are not marked as cleanly shut
-/// down.
-pub(super) async fn start(options: NodeOptions, bucket: Option<Bucket>) -> Result<RunningNode, StartError> {
-    let started = start_until(options, bucket, CancellationToken::new()).await?;
-    started.ok_or_else(|| goatq_controller::service::StartError::Raft("the start was interrupted".to_owned()).into())
-}
-
 /// See [`RunningNode::start_until`].
 pub(super) async fn start_until(
     options: NodeOptions,
-    bucket: Option<Bucket>,
     stop: CancellationToken,
 ) -> Result<Option<RunningNode>, StartError> {
     let cancel = CancellationToken::new();
     let guard = cancel.clone().drop_guard();
-    let Some(context) = stop.run_until_cancelled(StartupContext::new(&options, bucket, cancel)).await else {
+    let Some(context) = stop.run_until_cancelled(StartupContext::new(&options, cancel)).await else {
         return Ok(None);
     };
     let starting = StartupContext { stop, ..context? };

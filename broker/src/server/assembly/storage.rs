@@ -96,10 +96,10 @@ pub(super) fn open_dirs(
         if LogDir::check(&**disk, path, &cluster_id, config.identity.node_id).is_ok() {
             super::ballast::release_if_full(&**disk, path, config);
         }
-        let dir_config = dir_config(live, &cluster_id, recovery_thread_count, entropy);
+        let mut dir_config = dir_config(live, &cluster_id, recovery_thread_count, entropy);
         let tail_bytes = dir_config.caches.tail_bytes;
-        let journal = config.log.dirs.contains(path).then(|| journal_options(live));
-        let opened = LogDir::open_with(disk.clone(), path, dir_config, journal.as_ref());
+        dir_config.journal_options = config.log.dirs.contains(path).then(|| journal_options(live));
+        let opened = LogDir::open(disk.clone(), path, dir_config);
         let is_metadata = *path == config.log.metadata_dir;
         let dir = match opened {
             Ok(dir) => dir,
@@ -144,11 +144,9 @@ pub(super) fn is_disk_failure(error: &LogDirError) -> bool {
 }
 
 fn journal_options(live: &LiveConfig) -> JournalOptions {
-    let mut options = JournalOptions::default();
-    options.dir = live.journal_dir().map(|dir| std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned()));
-    options.log_dirs = live.current().log.dirs.len();
-    options.bytes = live.journal_bytes();
-    options
+    let log = &live.current().log;
+    let dir = log.journal_dir.clone().map(|dir| std::path::absolute(&dir).unwrap_or(dir));
+    JournalOptions { dir, log_dirs: log.dirs.len(), bytes: log.journal_bytes }
 }
 
 fn memory_per_dir(live: &LiveConfig) -> u64 {
@@ -163,12 +161,12 @@ fn dir_config(
 ) -> LogDirConfig {
     let config = live.current();
     let caches = CacheLimits::default();
-    if live.tail_cache_bytes() > live.machine().memory / 2 {
+    if live.current().log.tail_cache_bytes > live.machine().memory / 2 {
         tracing::warn!(
             "log.tail.cache.bytes is over half of the memory, so a burst of writes can exhaust it; lower the setting"
         );
     }
-    let tail_bytes = live.tail_cache_bytes() / config.log.dirs.len().max(1) as u64;
+    let tail_bytes = live.current().log.tail_cache_bytes / config.log.dirs.len().max(1) as u64;
     // Most file descriptors are reserved for connections. The directories split the remainder.
     let open_files = caches.open_files.min(config.log.open_files / config.log.dirs.len().max(1));
     let index_bytes = caches.index_bytes.min((memory_per_dir(live) / 64).try_into().unwrap_or(caches.index_bytes));
@@ -181,5 +179,6 @@ fn dir_config(
         caches: CacheLimits { open_files: open_files.max(16), tail_bytes, index_bytes },
         recovery_threads: recovery_thread_count,
         journal: JournalLimits { files: journal.files.min(open_files.max(64) * 4), ..journal },
+        journal_options: None,
     }
 }

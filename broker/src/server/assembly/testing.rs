@@ -41,6 +41,7 @@ pub(crate) async fn started_with(
         offload: Offload::Threads,
         loggers: Loggers::detached(),
         seed: [seed; 32],
+        store: None,
         planted: None,
     };
     RunningNode::start(options).await.expect("starts")

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use goatq_config::LiveConfig;
 use goatq_runtime::threads::workers::Workers;
@@ -25,16 +24,13 @@ pub(super) fn follow_config(config: Arc<LiveConfig>, workers: Arc<Workers>) -> i
 
 fn tune(config: &LiveConfig, workers: &Workers) {
     let tuning = workers.tuning();
-    for (key, setting) in
-        [("network.thread.linger.us", &tuning.linger_us), ("fetch.catchup.max.bytes.per.second", &tuning.catch_up_rate)]
-    {
-        setting.store(config.setting_or_default(key), Ordering::Relaxed);
-    }
-    tuning.max_in_flight_ms.store(config.setting_or_default("max.in.flight.ms.per.connection"), Ordering::Relaxed);
+    let config = config.current();
+    tuning.linger_us.store(config.network.linger_us, Ordering::Relaxed);
+    tuning.catch_up_rate.store(config.fetch.catch_up_rate, Ordering::Relaxed);
+    tuning.max_in_flight_ms.store(config.network.max_in_flight_ms, Ordering::Relaxed);
     if workers.are_threads() {
-        let slice_us = config.setting_or_default("network.thread.time.slice.us");
+        let slice_us = config.network.time_slice_us;
         (0..workers.count()).for_each(|worker| workers.activity(worker).turns.set_slice_us(slice_us));
     }
-    let interval: Option<u64> = config.setting("log.group.commit.interval.us").ok();
-    *tuning.commit_interval.lock() = interval.map(Duration::from_micros);
+    *tuning.commit_interval.lock() = config.log.commit_interval;
 }

@@ -153,9 +153,8 @@ impl View {
         metric.count(&[("from", "memory")], counts.iter().map(|counts| counts.tail_bytes).sum())?;
         metric.count(&[("from", "page_cache")], counts.iter().map(|counts| counts.cached_bytes).sum())?;
         metric.count(&[("from", "file")], counts.iter().map(|counts| counts.loaded_bytes).sum())?;
-        let recycled = self.node.directories.open().iter().map(|dir| dir.resources().segments_recycled()).sum();
         let help = "Deprecated and always 0: segment files are not reused.";
-        Metric::counter(encoder, "goatq_log_segments_recycled", help)?.count(&[], recycled)
+        Metric::counter(encoder, "goatq_log_segments_recycled", help)?.count(&[], 0)
     }
 
     /// Writes disk sync metrics. `commits / turns` is the average number of logs per commit round.

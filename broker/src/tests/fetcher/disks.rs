@@ -26,7 +26,7 @@ pub(super) async fn until(condition: impl Fn() -> bool) {
     tokio::time::timeout(TEST_TIMEOUT, met).await.expect("in time");
 }
 
-pub(super) async fn commit(leader: &Partition, value: &str) {
+pub(super) async fn commit(leader: &Arc<Partition>, value: &str) {
     let appended = produce(leader, value);
     let committed = leader.wait_committed(appended.last_offset, appended.leader_epoch);
     tokio::time::timeout(TEST_TIMEOUT, committed).await.expect("in time").expect("still leading");

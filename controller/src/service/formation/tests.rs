@@ -10,7 +10,8 @@ use goatq_storage::log::LogResources;
 use super::*;
 use crate::decide::{ConfigValidator, InvalidConfig};
 use crate::image::{ConfigKind, ConfigResource};
-use crate::service::{ClusterConfig, MetadataStorage};
+use crate::raft::network::NoTransport;
+use crate::service::{ClusterConfig, LocalNode, MetadataStorage};
 
 #[derive(Debug)]
 struct AnyConfig;
@@ -39,7 +40,8 @@ async fn only_voter() -> Controller {
     let resources = LogResources::new(disk.clone(), CacheLimits::default());
     let storage = MetadataStorage { disk, log_dir, resources, commit, offload: false };
     let config = ClusterConfig::single(1, Uuid::from_u128(1_001), [1; 32]);
-    Controller::start(config, storage, Arc::new(AnyConfig)).await.unwrap()
+    let local = LocalNode { is_broker: true, is_controller: true, has_partitions: false };
+    Controller::start(config, local, storage, Arc::new(AnyConfig), Arc::new(NoTransport)).await.unwrap()
 }
 
 #[tokio::test(start_paused = true)]

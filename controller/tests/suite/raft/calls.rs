@@ -1,6 +1,6 @@
 //! Tests requests forwarded to the leader (commands, heartbeats, quorum status) and quorum admission.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, time::Duration};
 
 use goatq_controller::{
     Controller,
@@ -17,7 +17,7 @@ use goatq_storage::io::sim::SimDisk;
 
 use crate::raft::{
     quorum::{NODES, Quorum, number, set},
-    support::{AnyConfig, directory_id, sim_storage, single},
+    support::{directory_id, single, start_alone},
 };
 
 async fn follower(quorum: &Quorum) -> Controller {
@@ -122,10 +122,10 @@ async fn observer_may_restart_from_an_older_disk_copy() {
 async fn a_quorum_does_not_change_by_configuration() {
     let disk = SimDisk::new(1);
     let alone = ClusterConfig { cluster_id: Some("three-three-three-thre".into()), ..single(1) };
-    Controller::start(alone.clone(), sim_storage(&disk), Arc::new(AnyConfig)).await.unwrap().shutdown().await;
+    start_alone(&disk, alone.clone()).await.unwrap().shutdown().await;
     let voters = NODES.map(|node| (number(node), QuorumNode::default())).into();
     let config = ClusterConfig { voters, ..alone };
-    let error = Controller::start(config, sim_storage(&disk), Arc::new(AnyConfig)).await.unwrap_err();
+    let error = start_alone(&disk, config).await.unwrap_err();
     assert!(error.to_string().contains("the voters of the metadata log are nodes {1}, but nodes {1, 2, 3}"), "{error}");
 }
 

@@ -171,7 +171,8 @@ impl Quorum {
         self.network.disks.lock().insert(node, directory);
         let transport = Arc::new(TestTransport { from: node, network: self.network.clone() });
         let storage = sim_storage(self.disks.entry(node).or_insert_with(|| SimDisk::new(node)));
-        let controller = Controller::start_in_quorum(config, storage, Arc::new(AnyConfig), transport).await?;
+        let controller =
+            Controller::start(config, super::support::COMBINED, storage, Arc::new(AnyConfig), transport).await?;
         self.network.nodes.lock().insert(node, controller);
         Ok(())
     }

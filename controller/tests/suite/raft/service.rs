@@ -1,8 +1,8 @@
 //! Tests a single-node controller: startup, commands, restarts, crashes and disk faults.
 
-use std::{collections::BTreeMap, path::Path, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, path::Path, time::Duration};
 
-use crate::raft::support::{self, AnyConfig, sim_storage, single};
+use crate::raft::support::{self, single, start_alone};
 use goatq_controller::{
     Controller,
     decide::{
@@ -21,7 +21,7 @@ use goatq_storage::io::Disk;
 use goatq_storage::io::sim::{Fault, SimDisk};
 
 async fn start(disk: &SimDisk, config: ClusterConfig) -> Result<Controller, StartError> {
-    Controller::start(config, sim_storage(disk), Arc::new(AnyConfig)).await
+    start_alone(disk, config).await
 }
 
 fn broker(incarnation: u128) -> RegisterBroker {

@@ -5,7 +5,8 @@ use std::{path::PathBuf, sync::Arc};
 use goatq_controller::{
     decide::{ConfigValidator, InvalidConfig},
     image::{ConfigKind, ConfigResource},
-    service::{ClusterConfig, MetadataStorage},
+    raft::network::NoTransport,
+    service::{ClusterConfig, Controller, LocalNode, MetadataStorage, StartError},
 };
 use goatq_protocol::Uuid;
 use goatq_storage::commit::group_commit::GroupCommit;
@@ -64,4 +65,12 @@ pub(crate) fn directory_id(node: i32) -> Uuid {
 /// Returns the config of a single-node quorum with node 1.
 pub(crate) fn single(seed: u8) -> ClusterConfig {
     ClusterConfig::single(1, directory_id(1), [seed; 32])
+}
+
+/// A node with both roles and no partitions.
+pub(crate) const COMBINED: LocalNode = LocalNode { is_broker: true, is_controller: true, has_partitions: false };
+
+/// Starts a controller that reaches no other node.
+pub(crate) async fn start_alone(disk: &SimDisk, config: ClusterConfig) -> Result<Controller, StartError> {
+    Controller::start(config, COMBINED, sim_storage(disk), Arc::new(AnyConfig), Arc::new(NoTransport)).await
 }

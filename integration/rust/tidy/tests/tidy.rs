@@ -131,14 +131,14 @@ const UNFINISHED: &[&str] = &["TODO", "FIXME", "XXX", "todo!(", "unimplemented!(
 /// The top-level modules of a crate, highest first. A module may import only those that follow it. `*` stands
 /// for all that are not named.
 const LAYERS: &[(&str, &str)] = &[
-    ("broker/src/", "main lib compat cli server"),
+    ("broker/src/", "main lib cli server"),
     ("broker/crates/node/src/", "lib profile node schemas working_memory"),
     ("broker/crates/cluster/src/", "lib tiering replica *"),
-    ("broker/crates/partition/src/", "lib compat * producer_memory remote fetch replication"),
-    ("broker/crates/runtime/src/", "lib compat telemetry *"),
+    ("broker/crates/partition/src/", "lib * producer_memory remote fetch replication"),
+    ("broker/crates/runtime/src/", "lib telemetry *"),
     (
         "storage/src/",
-        "lib compat log_dir log commit producer segment cache transaction layout health io timed_mutex types config error",
+        "lib log_dir log commit producer segment cache transaction layout health io timed_mutex types config error",
     ),
 ];
 

@@ -5,8 +5,8 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use goatq_broker::partition::Partition;
 use goatq_controller::image::{MetadataImage, PartitionImage};
+use goatq_partition::Partition;
 use goatq_traffic::history::PartitionKey;
 use parking_lot::Mutex;
 use rand::rngs::StdRng;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use goatq_broker::partition::Partition;
+use goatq_partition::Partition;
 
 use super::NodeView;
 

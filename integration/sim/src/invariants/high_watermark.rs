@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
-use goatq_broker::partition::Partition;
+use goatq_partition::Partition;
 use goatq_protocol::Uuid;
 
 use super::{Invariant, NodeView};

@@ -7,9 +7,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use goatq_broker::partition::Partition;
 use goatq_controller::durability::{Durability, Marks};
 use goatq_controller::image::MetadataImage;
+use goatq_partition::Partition;
 use goatq_protocol::Uuid;
 
 use super::{Invariant, NodeView, keep_newest_metadata};

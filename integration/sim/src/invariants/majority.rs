@@ -5,8 +5,8 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
-use goatq_broker::partition::Partition;
 use goatq_controller::image::{MetadataImage, PartitionImage};
+use goatq_partition::Partition;
 use goatq_protocol::Uuid;
 
 use super::{Invariant, NodeView, keep_newest_metadata};

@@ -7,7 +7,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use goatq_broker::net::transport::{Network, NetworkListener, Pipe};
+use goatq_net::transport::{Network, NetworkListener, Pipe};
 use parking_lot::Mutex;
 use tokio::io::DuplexStream;
 use tokio::sync::mpsc;

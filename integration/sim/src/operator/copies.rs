@@ -85,6 +85,7 @@ pub(super) fn after_journal_replay(disk: &SimDisk) -> io::Result<SimDisk> {
             caches: Default::default(),
             recovery_threads: 1,
             journal: Default::default(),
+            journal_options: None,
         };
         LogDir::open(Arc::new(copy.clone()), Path::new(DATA), config).map_err(io::Error::other)?;
     }

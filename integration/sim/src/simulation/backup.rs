@@ -8,9 +8,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use goatq_broker::BackupCommand;
-use goatq_broker::net::transport::{Network, Transport};
+use goatq_admin::backup::simulated::BackupCommand;
 use goatq_controller::planted::Planted;
+use goatq_net::transport::{Network, Transport};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use tokio::time::{sleep, timeout};

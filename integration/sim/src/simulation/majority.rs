@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use goatq_broker::partition::Partition;
+use goatq_partition::Partition;
 use goatq_traffic::{LOAD, TXN_TOPIC};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};

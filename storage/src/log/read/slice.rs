@@ -1,12 +1,9 @@
 //! A planned read, and the ways to complete it.
 
-mod compat;
-
 use std::time::Duration;
 
 use bytes::Bytes;
 
-pub use self::compat::Located;
 use super::batches::{Batches, by_first_offset};
 use super::check_not_abandoned;
 use super::disk::{Location, PendingRead};

@@ -10,7 +10,7 @@ use goatq_protocol::record::{Batch, TimestampType, control};
 
 use crate::io::waits::AllowedWait;
 use crate::log::state::State;
-use crate::log::{AbortedTxn, AppendSource, Appended, Log, WriteOptions};
+use crate::log::{AbortedTxn, AppendOptions, Appended, Log, Origin};
 use crate::{
     cache::tail::Held,
     error::AppendError,
@@ -40,8 +40,15 @@ pub(in crate::log) fn end_marker(batch: &Batch) -> Option<EndMarker> {
 }
 
 impl Log {
-    /// Like [`Self::append`], for a writer that has [waited for room](Self::wait_for_room).
-    pub fn append_batches(&self, batches: Vec<Batch>, options: WriteOptions) -> Result<Appended, AppendError> {
+    /// Appends batches atomically, except that an error may stop a replicated append between batches. On return the
+    /// data is either in the page cache or staged for the journal. It may be acknowledged and served to consumers once
+    /// [`Self::durable_end`] covers it.
+    ///
+    /// The listener is notified when the durable end advances, but never from this call. With page-cache durability the
+    /// durable end may already have advanced on return.
+    ///
+    /// A writer of much data first [waits for room](Self::wait_for_room).
+    pub fn append(&self, batches: Vec<Batch>, options: AppendOptions) -> Result<Appended, AppendError> {
         let _work = self.health().stall().begin_work();
         let mut after_unlock = AfterUnlock::default();
         let result = {
@@ -71,18 +78,18 @@ impl Log {
         &self,
         state: &mut State,
         mut batches: Vec<Batch>,
-        options: WriteOptions,
+        options: AppendOptions,
         after_unlock: &mut AfterUnlock,
     ) -> Result<Appended, AppendError> {
         self.check_append(state, &batches, options.origin)?;
         let base_offset = match options.origin {
-            AppendSource::Replication => batches[0].header().base_offset,
+            Origin::Replication => batches[0].header().base_offset,
             _ => state.end,
         };
         let mut rest = &mut batches[..];
         while !rest.is_empty() {
             let mut count = rest.len();
-            if options.origin == AppendSource::Replication {
+            if options.origin == Origin::Replication {
                 if let Some(filler) = filler_before(state, &rest[0])? {
                     self.append_run(state, &mut [filler], options, after_unlock)?;
                 }
@@ -96,7 +103,7 @@ impl Log {
         }
         let last = batches.last().expect("empty appends are rejected earlier").header();
         let has_append_time =
-            options.origin != AppendSource::Replication && last.timestamp_type() == TimestampType::LogAppendTime;
+            options.origin != Origin::Replication && last.timestamp_type() == TimestampType::LogAppendTime;
         Ok(Appended {
             base_offset,
             last_offset: last.last_offset(),
@@ -107,7 +114,7 @@ impl Log {
     }
 
     /// Runs the checks that do not depend on the content of the batches.
-    fn check_append(&self, state: &State, batches: &[Batch], origin: AppendSource) -> Result<(), AppendError> {
+    fn check_append(&self, state: &State, batches: &[Batch], origin: Origin) -> Result<(), AppendError> {
         if self.health().is_poisoned() {
             return Err(AppendError::Poisoned);
         }
@@ -124,7 +131,7 @@ impl Log {
         // The leader already accepted a replicated batch, possibly under another config. It only has to fit a 32-bit
         // position.
         let (size, limit) = match origin {
-            AppendSource::Replication => (sizes.max().unwrap_or(0), i32::MAX as u64),
+            Origin::Replication => (sizes.max().unwrap_or(0), i32::MAX as u64),
             _ => (sizes.sum(), state.config.segment_limit()),
         };
         if size > limit { Err(AppendError::TooLarge { size, limit }) } else { Ok(()) }
@@ -135,7 +142,7 @@ impl Log {
         &self,
         state: &mut State,
         run: &mut [Batch],
-        options: WriteOptions,
+        options: AppendOptions,
         after_unlock: &mut AfterUnlock,
     ) -> Result<Option<Appended>, AppendError> {
         let mut stage = state.producers.stage(options.origin);
@@ -337,8 +344,8 @@ fn to_append_error(error: io::Error) -> AppendError {
 }
 
 /// Assigns offsets and the leader epoch, or validates the offsets of a replicated batch.
-fn assign_offsets(batch: &mut Batch, next: i64, options: WriteOptions) -> Result<(), AppendError> {
-    if options.origin != AppendSource::Replication {
+fn assign_offsets(batch: &mut Batch, next: i64, options: AppendOptions) -> Result<(), AppendError> {
+    if options.origin != Origin::Replication {
         if batch.header().last_offset_delta < 0 {
             return Err(AppendError::Malformed("negative last offset delta"));
         }
@@ -356,9 +363,9 @@ fn assign_offsets(batch: &mut Batch, next: i64, options: WriteOptions) -> Result
     Ok(())
 }
 
-fn find_duplicate(stage: &AppendValidator<'_>, batch: &Batch, origin: AppendSource, start: i64) -> Option<Appended> {
+fn find_duplicate(stage: &AppendValidator<'_>, batch: &Batch, origin: Origin, start: i64) -> Option<Appended> {
     let header = batch.header();
-    if origin != AppendSource::Client || !header.has_producer_id() || header.is_control() {
+    if origin != Origin::Client || !header.has_producer_id() || header.is_control() {
         return None;
     }
     stage.duplicate(header, start)

@@ -44,7 +44,7 @@ fn marker(producer_id: i64, offset: i64) -> BatchHeader {
 }
 
 fn append(state: &mut ProducerState, header: BatchHeader) -> Result<(), AppendError> {
-    let mut stage = state.stage(AppendSource::Client);
+    let mut stage = state.stage(Origin::Client);
     stage.add(&header, None)?;
     let changes = stage.finish();
     state.apply(changes);
@@ -52,7 +52,7 @@ fn append(state: &mut ProducerState, header: BatchHeader) -> Result<(), AppendEr
 }
 
 fn duplicate_offset(state: &ProducerState, header: BatchHeader) -> Option<i64> {
-    state.stage(AppendSource::Client).duplicate(&header, 0).map(|original| original.base_offset)
+    state.stage(Origin::Client).duplicate(&header, 0).map(|original| original.base_offset)
 }
 
 #[test]

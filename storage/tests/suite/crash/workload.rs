@@ -545,7 +545,7 @@ impl Simulation {
         {
             // Where a consumer has been given a file range, truncation replaces the file. Injected faults may fail the
             // read.
-            let _range = wait(slice.locate());
+            let _range = wait(slice.locate_batches(false));
         }
         self.truncate_to(offset);
     }

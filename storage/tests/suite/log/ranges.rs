@@ -11,7 +11,7 @@ use goatq_protocol::record::{Batch, BatchOptions};
 use goatq_storage::{
     config::{CacheLimits, LogConfig},
     error::ReadError,
-    log::{FileRange, Located, LocatedBatches, LogSlice, Origin},
+    log::{FileRange, LocatedBatches, LogSlice, Origin, ViewError},
 };
 use proptest::prelude::*;
 
@@ -35,17 +35,16 @@ fn bench(seed: u64, batches: &[(usize, usize, i64)], config: LogConfig, limits: 
     bench
 }
 
-/// Returns the bytes of a slice, and their end offset if the log reports one.
-fn bytes_of(slice: LogSlice) -> Result<(Vec<Bytes>, Option<i64>), ReadError> {
-    match wait(slice.locate())? {
-        Located::Memory(chunks) => Ok((chunks, None)),
-        Located::Cold(slice) => {
+/// Returns the bytes of a slice, from its file range if it has one.
+fn bytes_of(slice: LogSlice) -> Result<Vec<Bytes>, ViewError> {
+    match wait(slice.locate_batches(false))? {
+        LocatedBatches::Uncached(slice) => {
             let max_len = slice.max_len();
             let chunks = wait(slice.load())?;
             assert!(chunks.iter().map(Bytes::len).sum::<usize>() <= max_len);
-            Ok((chunks, None))
+            Ok(chunks)
         }
-        Located::Cached { range, end_offset } => {
+        LocatedBatches::Cached(range, _) => {
             assert!(!range.is_empty(), "a range has at least one batch");
             let len = range.len();
             let mut pieces = Vec::new();
@@ -55,7 +54,7 @@ fn bytes_of(slice: LogSlice) -> Result<(Vec<Bytes>, Option<i64>), ReadError> {
                 remaining.advance(700);
             }
             assert_eq!(pieces.iter().map(|piece| piece.len() as u64).sum::<u64>(), len);
-            Ok((pieces, Some(end_offset)))
+            Ok(pieces)
         }
     }
 }
@@ -94,7 +93,7 @@ proptest! {
         let end = bench.log.log_end_offset();
         for (offset, max_bytes, upper, min_one) in requests {
             let (offset, upper) = (end * offset / 1_000, end * upper / 1_000);
-            let (chunks, reported_end) = bytes_of(bench.log.read(offset, max_bytes, upper, min_one).unwrap()).unwrap();
+            let chunks = bytes_of(bench.log.read(offset, max_bytes, upper, min_one).unwrap()).unwrap();
             let got = batches_of(&chunks);
             let due: Vec<&Batch> = all
                 .iter()
@@ -108,11 +107,6 @@ proptest! {
             let total: usize = got.iter().map(Batch::size).sum();
             prop_assert!(total <= max_bytes || (got.len() == 1 && min_one), "{total} of {max_bytes}");
             let next = due.get(got.len());
-            if let (Some(reported_end), Some(last)) = (reported_end, got.last()) {
-                prop_assert!(reported_end >= last.header().next_offset());
-                let following = all.iter().find(|batch| batch.header().base_offset > last.header().last_offset());
-                prop_assert!(following.is_none_or(|following| reported_end <= following.header().base_offset));
-            }
             // An empty result means that the first batch did not fit. Others may also stop early at an index entry or a
             // segment end.
             if let Some(next) = next.filter(|_| got.is_empty()) {
@@ -135,7 +129,7 @@ proptest! {
         let (mut offset, mut got) = (bench.log.log_start_offset(), Vec::new());
         while offset < bench.log.log_end_offset() {
             let slice = bench.log.read(offset, max_bytes, i64::MAX, true).unwrap();
-            let batches = batches_of(&bytes_of(slice).unwrap().0);
+            let batches = batches_of(&bytes_of(slice).unwrap());
             let last = batches.last();
             prop_assert!(last.is_some(), "nothing at {offset}");
             offset = last.map_or(i64::MAX, |last| last.header().next_offset());
@@ -163,7 +157,7 @@ proptest! {
         let end = bench.log.log_end_offset();
         for (offset, max_bytes, upper, _) in requests {
             let (offset, upper) = (end * offset / 1_000, end * upper / 1_000);
-            let (chunks, _) = bytes_of(bench.log.read(offset, max_bytes, upper, true).unwrap()).unwrap();
+            let chunks = bytes_of(bench.log.read(offset, max_bytes, upper, true).unwrap()).unwrap();
             let got = batches_of(&chunks);
             let due = all.iter().skip_while(|batch| batch.header().last_offset() < offset);
             let due: Vec<Bytes> = due
@@ -178,8 +172,8 @@ proptest! {
 
 fn cached(bench: &Bench, offset: i64, max_bytes: usize) -> FileRange {
     let slice = bench.log.read(offset, max_bytes, i64::MAX, true).unwrap();
-    match wait(slice.locate()).unwrap() {
-        Located::Cached { range, .. } => range,
+    match wait(slice.locate_batches(false)).unwrap() {
+        LocatedBatches::Cached(range, _) => range,
         other => panic!("{other:?}"),
     }
 }
@@ -260,7 +254,7 @@ fn consumers_at_the_tail_touch_no_file() {
         bench.append_as(sized(offset, 300, 2), Origin::Client).unwrap();
         let next = bench.log.log_end_offset() - 2;
         let slice = bench.log.read(next, 1 << 20, i64::MAX, true).unwrap();
-        let Located::Memory(chunks) = wait(slice.locate()).unwrap() else { panic!("not in memory") };
+        let chunks = slice.in_memory().expect("in memory");
         total += chunks.iter().map(|chunk| chunk.len() as u64).sum::<u64>();
         bench.sync();
     }
@@ -276,10 +270,12 @@ fn corruption_in_cold_data_is_detected() {
     bench.disk.flip_bit(&path, 500, 3).unwrap();
     bench.disk.set_uncached(100);
     let slice = bench.log.read(0, 1 << 20, i64::MAX, true).unwrap();
-    let Located::Cold(slice) = wait(slice.locate()).unwrap() else { panic!("expected a cold read") };
+    let LocatedBatches::Uncached(slice) = wait(slice.locate_batches(false)).unwrap() else {
+        panic!("expected a cold read")
+    };
     assert!(matches!(wait(slice.load()), Err(ReadError::Corrupt { offset: 0, position: 0, .. })));
     let slice = bench.log.read(1, 1 << 20, i64::MAX, true).unwrap();
-    assert_eq!(batches_of(&bytes_of(slice).unwrap().0).len(), 4, "batches after the corruption are readable");
+    assert_eq!(batches_of(&bytes_of(slice).unwrap()).len(), 4, "batches after the corruption are readable");
 }
 
 /// Locating a range pulls its start into the page cache. With small batches, that can be the whole range.
@@ -291,12 +287,12 @@ fn corruption_in_data_cached_by_the_lookup_is_detected() {
     for _ in 0..20 {
         bench.disk.set_uncached(100);
         bench.disk.set_slowness(4);
-        let mut locating = pin!(bench.log.read(0, 1 << 20, i64::MAX, true).unwrap().locate());
+        let mut locating = pin!(bench.log.read(0, 1 << 20, i64::MAX, true).unwrap().locate_batches(false));
         let now = locating.as_mut().poll(&mut Context::from_waker(Waker::noop()));
         bench.disk.set_uncached(0);
         if now.is_pending() {
             waited += 1;
-            let Located::Cold(slice) = wait(locating).unwrap() else {
+            let LocatedBatches::Uncached(slice) = wait(locating).unwrap() else {
                 panic!("expected a cold read, since locating went to disk")
             };
             assert!(matches!(wait(slice.load()), Err(ReadError::Corrupt { offset: 0, position: 0, .. })));
@@ -312,7 +308,7 @@ fn batches_larger_than_the_read_ahead_are_returned_whole() {
     bench.disk.set_uncached(100);
     bench.disk.set_slowness(3);
     for offset in [0, 2, 4, 6, 8] {
-        let (chunks, _) = bytes_of(bench.log.read(offset, 4_000_000, i64::MAX, false).unwrap()).unwrap();
+        let chunks = bytes_of(bench.log.read(offset, 4_000_000, i64::MAX, false).unwrap()).unwrap();
         let offsets: Vec<i64> = batches_of(&chunks).iter().map(|batch| batch.header().base_offset).collect();
         assert_eq!(offsets, [offset]);
     }
@@ -326,7 +322,7 @@ fn cold_readers_that_share_windows_get_their_own_records_also_after_a_truncation
     let read_to = |readers: &mut [(i64, usize)], end: i64, value_len: &dyn Fn(i64) -> usize| {
         while readers.iter().any(|(offset, _)| *offset < end) {
             for (offset, max_bytes) in readers.iter_mut().filter(|(offset, _)| *offset < end) {
-                let (chunks, _) = bytes_of(bench.log.read(*offset, *max_bytes, end, true).unwrap()).unwrap();
+                let chunks = bytes_of(bench.log.read(*offset, *max_bytes, end, true).unwrap()).unwrap();
                 let found = batches_of(&chunks);
                 assert!(!found.is_empty() && found.iter().map(Batch::size).sum::<usize>() <= *max_bytes);
                 for batch in found {

@@ -14,7 +14,7 @@ use goatq_storage::config::{CacheLimits, CleanupPolicy, Durability, LogConfig};
 use goatq_storage::health::{DirHealth, Reserve};
 use goatq_storage::io::blocking::BlockingDisk;
 use goatq_storage::io::{Disk, OpenMode};
-use goatq_storage::log::{AppendOptions, Located, Log, LogResources, OpenOptions, Origin};
+use goatq_storage::log::{AppendOptions, LocatedBatches, Log, LogResources, OpenOptions, Origin};
 
 use super::{
     bench::{MemoryCheckpoints, batch, batches_of, wait},
@@ -90,13 +90,12 @@ fn assert_slow_consumer_is_unaffected(change: impl Fn(&RealLog)) {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let mut consumer = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         let (socket, _) = listener.accept().unwrap();
-        let sent = match wait(real.log.read(0, 1 << 20, i64::MAX, true).unwrap().locate()).unwrap() {
-            Located::Cached { range, .. } => {
+        let sent = match wait(real.log.read(0, 1 << 20, i64::MAX, true).unwrap().locate_batches(false)).unwrap() {
+            LocatedBatches::Cached(range, _) => {
                 rustix::fs::sendfile(&socket, range.as_fd().unwrap(), Some(&mut 0), range.len() as usize)
             }
             // Without cachestat(2), the broker copies.
-            Located::Cold(slice) => rustix::io::write(&socket, &slice.load_now().unwrap().concat()),
-            Located::Memory(_) => panic!("the tail cache is disabled"),
+            LocatedBatches::Uncached(slice) => rustix::io::write(&socket, &slice.load_now().unwrap().concat()),
         };
         assert_eq!(sent, Ok(expected.len()));
         change(&real);

@@ -39,12 +39,10 @@ fn open_with_limits(
     process: u8,
     journal: JournalLimits,
 ) -> Result<Arc<LogDir>, String> {
-    let mut options = JournalOptions::default();
-    options.dir = root.map(PathBuf::from);
-    options.bytes = Some(SLOTS * u64::from(journal.slot_bytes));
-    let config = LogDirConfig { journal, fresh_directory_id: Uuid([process; 16]), ..config() };
-    let dir = LogDir::open_with(Arc::new(disk.clone()), Path::new(DIR), config, Some(&options));
-    dir.map_err(|error| error.to_string())
+    let bytes = Some(SLOTS * u64::from(journal.slot_bytes));
+    let journal_options = Some(JournalOptions { dir: root.map(PathBuf::from), log_dirs: 1, bytes });
+    let config = LogDirConfig { journal, journal_options, fresh_directory_id: Uuid([process; 16]), ..config() };
+    LogDir::open(Arc::new(disk.clone()), Path::new(DIR), config).map_err(|error| error.to_string())
 }
 
 fn open_all(dir: &LogDir) -> Vec<Arc<Log>> {

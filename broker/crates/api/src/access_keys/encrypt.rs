@@ -37,7 +37,6 @@ pub(crate) fn passwords(cx: &RequestContext, update: &mut ConfigUpdate) -> Resul
         ConfigUpdate::Change(command) => command.resources.iter_mut().try_for_each(|(resource, changes)| {
             changes.iter_mut().try_for_each(|change| protect(resource, &change.key, &mut change.value))
         }),
-        _ => Err(wire_error("This kind of config update is unknown.")),
     }
 }
 

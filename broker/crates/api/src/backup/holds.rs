@@ -7,7 +7,7 @@ use goatq_auth::quotas::QuotaType;
 use goatq_controller::image::AclOperation;
 use goatq_node::Node;
 use goatq_partition::Partition;
-use goatq_protocol::{ErrorCode, KafkaApi, Uuid};
+use goatq_protocol::{ApiKey, ErrorCode, Uuid};
 use goatq_rpc::backup::{HeldPartitions, ReadHeld};
 use goatq_rpc::mirror::MirrorError;
 
@@ -42,6 +42,6 @@ pub(super) async fn read(cx: &RequestContext, read: ReadHeld) -> Result<Option<B
     let max_bytes = usize::try_from(cx.fetch_quota_bytes()).unwrap_or(0).min(READ_BYTES);
     let records = partition.read_held(read.backup, read.offset, max_bytes).await.map_err(MirrorError::unavailable)?;
     let records = records.map(|batches| batches.to_bytes());
-    cx.record_quota_usage(KafkaApi::Envelope, QuotaType::Consumed, || records.as_ref().map_or(0, Bytes::len) as u64);
+    cx.record_quota_usage(ApiKey::Envelope, QuotaType::Consumed, || records.as_ref().map_or(0, Bytes::len) as u64);
     Ok(records)
 }

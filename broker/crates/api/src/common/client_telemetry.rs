@@ -10,7 +10,7 @@ pub(crate) fn client(cx: &RequestContext, instance_id: Uuid) -> Client {
     Client {
         instance_id,
         client_id: cx.client_id.as_deref().unwrap_or_default().to_owned(),
-        software: cx.connection.extensions().get().unwrap_or_default(),
+        software: cx.connection.extensions.get().unwrap_or_default(),
         principal: cx.connection.login.principal().to_owned(),
         peer: cx.connection.peer,
         connection: cx.connection.id,
@@ -19,7 +19,7 @@ pub(crate) fn client(cx: &RequestContext, instance_id: Uuid) -> Client {
 
 /// Returns `telemetry.max.bytes`.
 pub(crate) fn max_bytes(cx: &RequestContext) -> i32 {
-    cx.node.config.setting_or_default("telemetry.max.bytes")
+    cx.node.config.current().network.telemetry_max_bytes
 }
 
 pub(crate) fn error_code(error: TelemetryError) -> ErrorCode {

@@ -33,7 +33,7 @@ fn parse_release(software: &ClientSoftware) -> Option<(u32, u32)> {
 }
 
 fn release(cx: &RequestContext) -> Option<(u32, u32)> {
-    parse_release(&cx.connection.extensions().get()?)
+    parse_release(&cx.connection.extensions.get()?)
 }
 
 pub(crate) fn is_client(cx: &RequestContext) -> bool {
@@ -64,12 +64,12 @@ pub(crate) fn awaited_coordinator<'a>(
 /// reconnects, and its transaction continues.
 pub(crate) fn on_offsets_added(cx: &RequestContext) {
     if drops_brokers(cx) {
-        cx.connection.departure().schedule_close(WAKE_DELAY);
+        cx.connection.departure.schedule_close(WAKE_DELAY);
     }
 }
 
 pub(crate) fn on_end_txn(cx: &RequestContext) {
-    cx.connection.departure().cancel_close();
+    cx.connection.departure.cancel_close();
 }
 
 #[cfg(test)]

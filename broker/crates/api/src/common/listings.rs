@@ -9,7 +9,7 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use goatq_controller::image::MetadataImage;
 use goatq_net::Outcome;
-use goatq_protocol::KafkaApi;
+use goatq_protocol::ApiKey;
 use goatq_protocol::message::describe_acls::DescribeAclsRequest;
 use goatq_protocol::message::describe_client_quotas::DescribeClientQuotasRequest;
 use goatq_protocol::message::describe_configs::DescribeConfigsRequest;
@@ -120,7 +120,7 @@ impl Wake for Wakeup {
 }
 
 /// Runs each poll of a handler on a blocking thread. A handler that waits, as for a new topic, holds no thread or slot.
-pub(crate) async fn offload(cx: RequestContext, key: KafkaApi, handler: BoxFuture<'static, Outcome>) -> Outcome {
+pub(crate) async fn offload(cx: RequestContext, key: ApiKey, handler: BoxFuture<'static, Outcome>) -> Outcome {
     let node = Arc::clone(&cx.node);
     // The caller's meter does not see the time on other threads.
     let needs_meter = node.offload == Offload::Threads && cx.has_request_quota(key);

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytestring::ByteString;
-use goatq_protocol::{ErrorCode, KafkaApi};
+use goatq_protocol::{ApiKey, ErrorCode};
 
 use super::submit::WireError;
 use crate::RequestContext;
@@ -14,7 +14,7 @@ use crate::RequestContext;
 /// The mutations of one request.
 pub(crate) struct MutationQuota<'a> {
     cx: &'a RequestContext,
-    key: KafkaApi,
+    key: ApiKey,
     /// Whether the client knows THROTTLING_QUOTA_EXCEEDED. Older clients are only delayed.
     is_strict: bool,
     has_rejected: bool,
@@ -22,7 +22,7 @@ pub(crate) struct MutationQuota<'a> {
 }
 
 impl<'a> MutationQuota<'a> {
-    pub(crate) fn new(cx: &'a RequestContext, key: KafkaApi, is_strict: bool) -> Self {
+    pub(crate) fn new(cx: &'a RequestContext, key: ApiKey, is_strict: bool) -> Self {
         Self { cx, key, is_strict, has_rejected: false, charged: BTreeMap::new() }
     }
 

@@ -1,11 +1,11 @@
 //! Names the clients that use the API versions which Kafka 4 has removed (KIP-896). They see only a closed connection.
 
-use goatq_protocol::KafkaApi;
+use goatq_protocol::ApiKey;
 use goatq_runtime::telemetry::log_limiter::log_limited;
 
 use crate::RequestContext;
 
-pub(crate) fn log(cx: &RequestContext, api: KafkaApi, oldest_version: i16) {
+pub(crate) fn log(cx: &RequestContext, api: ApiKey, oldest_version: i16) {
     let client_id = format!("{:.200}", cx.client_id.as_deref().unwrap_or_default());
     log_limited!(
         cx.node.log_limiter,

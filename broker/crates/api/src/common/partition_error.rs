@@ -105,7 +105,7 @@ pub(crate) fn commit_code(error: CommitError) -> ErrorCode {
 /// Maps an [`AppendError`] to its error code.
 pub(crate) fn append_code(error: &AppendError) -> ErrorCode {
     match error {
-        AppendError::NotLeader | AppendError::HandsOver { .. } => ErrorCode::NotLeaderOrFollower,
+        AppendError::NotLeader => ErrorCode::NotLeaderOrFollower,
         AppendError::NotEnoughReplicas { .. } => ErrorCode::NotEnoughReplicas,
         AppendError::NotInTransaction { .. } => ErrorCode::InvalidTxnState,
         AppendError::Refused(refusal) => match refusal.kind {

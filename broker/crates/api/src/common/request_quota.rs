@@ -12,7 +12,7 @@ use futures_util::future::BoxFuture;
 use goatq_auth::quotas::QuotaType::RequestTime;
 use goatq_controller::image::AclOperation;
 use goatq_net::{Outcome, Started};
-use goatq_protocol::KafkaApi;
+use goatq_protocol::ApiKey;
 use goatq_protocol::message::fetch::FetchRequest;
 use goatq_protocol::wire::{Response, Versioned};
 use goatq_rpc::PrivateApi;
@@ -21,22 +21,22 @@ use crate::RequestContext;
 use crate::table::{Api, Handler};
 
 impl RequestContext {
-    pub(super) fn has_request_quota(&self, key: KafkaApi) -> bool {
+    pub(super) fn has_request_quota(&self, key: ApiKey) -> bool {
         self.node.quotas.limits_request_time() && self.connection.login.is_done() && !self.is_exempt(key)
     }
 
     /// Returns whether the request belongs to authentication, or to the work between brokers.
-    fn is_exempt(&self, key: KafkaApi) -> bool {
+    fn is_exempt(&self, key: ApiKey) -> bool {
         let is_inter_broker = match key {
-            KafkaApi::SaslHandshake | KafkaApi::SaslAuthenticate => return true,
-            KafkaApi::AddPartitionsToTxn => self.api_version >= 4,
-            KafkaApi::Envelope => PrivateApi::from_version(self.api_version).is_some_and(PrivateApi::is_inter_broker),
-            KafkaApi::WriteTxnMarkers
-            | KafkaApi::InitializeShareGroupState
-            | KafkaApi::ReadShareGroupState
-            | KafkaApi::ReadShareGroupStateSummary
-            | KafkaApi::WriteShareGroupState
-            | KafkaApi::DeleteShareGroupState => true,
+            ApiKey::SaslHandshake | ApiKey::SaslAuthenticate => return true,
+            ApiKey::AddPartitionsToTxn => self.api_version >= 4,
+            ApiKey::Envelope => PrivateApi::from_version(self.api_version).is_some_and(PrivateApi::is_inter_broker),
+            ApiKey::WriteTxnMarkers
+            | ApiKey::InitializeShareGroupState
+            | ApiKey::ReadShareGroupState
+            | ApiKey::ReadShareGroupStateSummary
+            | ApiKey::WriteShareGroupState
+            | ApiKey::DeleteShareGroupState => true,
             _ => false,
         };
         is_inter_broker && self.may_on_cluster(AclOperation::ClusterAction)
@@ -58,8 +58,8 @@ impl RequestContext {
 
     /// Encodes `response` as a reply, and throttles a client that has exceeded its request quota.
     pub(crate) fn throttled_reply<R: Response>(&self, mut response: R) -> Outcome {
-        if self.has_request_quota(R::API) {
-            response.throttle(self.throttle(R::API, self.request_throttle_time()));
+        if self.has_request_quota(R::KEY) {
+            response.throttle(self.throttle(R::KEY, self.request_throttle_time()));
         }
         self.reply(&response)
     }
@@ -80,7 +80,7 @@ impl RequestContext {
 
 /// Starts a request, and records its time if request quotas apply.
 pub(crate) fn start(api: &Api, cx: RequestContext, body: Bytes) -> Started {
-    if !cx.has_request_quota(api.key) || (api.key == KafkaApi::Fetch && cx.is_follower_fetch(&body)) {
+    if !cx.has_request_quota(api.key) || (api.key == ApiKey::Fetch && cx.is_follower_fetch(&body)) {
         return (api.handle)(cx, body);
     }
     start_metered(api.handle, cx, body)
@@ -88,10 +88,10 @@ pub(crate) fn start(api: &Api, cx: RequestContext, body: Bytes) -> Started {
 
 /// Like [`start`], for a private request. Its response has no throttle time, so the client only sees the pause.
 pub(crate) fn start_private(handle: Handler, cx: RequestContext, body: Bytes) -> Started {
-    if !cx.has_request_quota(KafkaApi::Envelope) {
+    if !cx.has_request_quota(ApiKey::Envelope) {
         return handle(cx, body);
     }
-    cx.throttle(KafkaApi::Envelope, cx.request_throttle_time());
+    cx.throttle(ApiKey::Envelope, cx.request_throttle_time());
     start_metered(handle, cx, body)
 }
 

@@ -66,7 +66,7 @@ fn of_node(live: &LiveConfig, config: &BrokerConfig) -> Values {
     values.extend(
         floored.into_iter().filter_map(|(name, time)| Some((name, i32::try_from(time.as_millis()).ok()?.to_string()))),
     );
-    if live.silence().is_none() {
+    if live.current().quorum.silence.is_none() {
         values.push(("node.silence.timeout.ms", "0".to_owned()));
     }
     values

@@ -83,9 +83,9 @@ impl EmptyBatchFilter {
         if cx.api_version >= UNFILTERED_VERSION && !librdkafka::is_client(cx) {
             return None;
         }
-        cx.connection.extensions().keep(Gaps::default);
+        cx.connection.extensions.keep(Gaps::default);
         Some(Self {
-            gaps: cx.connection.extensions().get()?,
+            gaps: cx.connection.extensions.get()?,
             sends_marker: cx.api_version >= MARKER_VERSION,
             offload: cx.node.offload,
             has_skipped: false,

@@ -241,7 +241,7 @@ async fn locate(slice: LogSlice, is_filtered: bool) -> Result<Source, ViewError>
 fn limit_to_catch_up_rate(node: &Node, sources: &mut [Source]) {
     let mut cold = sources.iter_mut().filter(|source| matches!(source, Source::Cold(_)));
     let Some(mut bytes) = cold.next().map(|first| first.memory_bytes()) else { return };
-    let Ok(rate @ 1..) = node.config.setting::<usize>("fetch.catchup.max.bytes.per.second") else { return };
+    let rate @ 1.. = node.config.current().fetch.catch_up_rate as usize else { return };
     for source in cold {
         bytes += source.memory_bytes();
         if bytes > rate {

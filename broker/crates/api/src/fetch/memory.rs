@@ -69,7 +69,7 @@ impl<'a> FetchMemory<'a> {
 
     /// Returns the owner of a new session. The connection's previous session is abandoned from now on.
     pub(super) fn session_owner(&self) -> Owner {
-        let extensions = self.cx.connection.extensions();
+        let extensions = &self.cx.connection.extensions;
         extensions.keep(CurrentSession::default);
         let token = Arc::new(());
         let connection = Arc::downgrade(&token);

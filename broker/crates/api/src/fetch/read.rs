@@ -157,7 +157,8 @@ impl<'a> FetchOperation<'a> {
             if let Some(has_records) = self.remote_progress() {
                 // A remote read returns one chunk at most, so waiting would not add to it.
                 done |= has_records;
-                let remote_wait = if bytes == 0 { self.cx.node.config.remote_fetch_max_wait() } else { Duration::ZERO };
+                let remote_wait =
+                    if bytes == 0 { self.cx.node.config.current().fetch.remote_max_wait } else { Duration::ZERO };
                 self.deadline = self.started + self.params.max_wait.max(remote_wait);
                 self.params.min_bytes = self.params.min_bytes.max(1);
             }

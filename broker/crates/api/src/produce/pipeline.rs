@@ -93,7 +93,7 @@ pub(super) fn record_refusals(cx: &RequestContext, batches: &[NotAppended], resp
     }
     let pool = cx.node.metrics.resources.pool(Resource::Connections);
     let holder = cx.holder();
-    cx.connection.extensions().keep(|| Refusals::new(pool.force(&holder, 0)));
+    cx.connection.extensions.keep(|| Refusals::new(pool.force(&holder, 0)));
     let Some(refusals) = Refusals::of(&cx.connection) else { return };
     for &NotAppended { response_index: ResponseIndex { topic, partition }, batch } in batches {
         if let Some(response) = responses.get(topic).and_then(|topic| topic.partition_responses.get(partition)) {
@@ -126,7 +126,7 @@ impl Refusals {
 
     /// Returns the connection's refusals, or `None` if all its batches were appended at once.
     pub(super) fn of(connection: &ConnectionInfo) -> Option<Self> {
-        connection.extensions().get()
+        connection.extensions.get()
     }
 
     /// Records the error code of a batch that was not appended.

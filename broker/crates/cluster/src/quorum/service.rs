@@ -225,7 +225,7 @@ impl Quorum {
         let mailbox = self.shared.mailboxes.open(node, connection.id, &poll);
         let is_plaintext = self.access.open_listeners.contains(&connection.listener);
         let guard = || MailboxGuard { shared: self.shared.clone(), node, connection: connection.id, is_plaintext };
-        connection.extensions().keep(guard);
+        connection.extensions.keep(guard);
         let quorum = self.clone();
         let listener = connection.listener.clone();
         let response = async move {

@@ -145,10 +145,11 @@ impl LeaderFetcher {
     pub fn new(parts: FetcherParts, leader: i32, partitions: watch::Receiver<Arc<Followed>>) -> Self {
         let live = &parts.live_config;
         let key = "replica.fetch.max.bytes";
-        let is_set = live.settings().get(key).is_some() || live.setting(key).ok() != Some(parts.config.partition_bytes);
+        let is_set = live.settings().get(key).is_some()
+            || live.current().replication.fetch_partition_bytes != parts.config.partition_bytes;
         let spare_bytes = match is_set {
             true => 0,
-            false => live.machine().memory / 32 / u64::from(live.replica_fetchers()),
+            false => live.machine().memory / 32 / u64::from(live.current().replication.fetchers),
         };
         Self {
             responses: Responses::new(parts.offload),

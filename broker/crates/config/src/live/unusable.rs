@@ -98,7 +98,7 @@ impl LiveConfig {
     /// Returns for how long a broker key keeps something. If its value is unknown, that is forever.
     pub(super) fn keeps_for_ms(&self, key: &'static str) -> i64 {
         let is_known = !self.current.read().unusable.contains_key(key);
-        self.setting(key).ok().filter(|_| is_known).unwrap_or(i64::MAX)
+        self.with_layers(|layers| layers.get(key)).ok().filter(|_| is_known).unwrap_or(i64::MAX)
     }
 
     /// Returns whether this node can tell which records a topic with these overrides must keep.

@@ -32,8 +32,8 @@ use crate::replication::follower::FetchRejection;
 use crate::replication::log_end::OpenedEnd;
 use crate::validate::{AppendTime, ValidationMode};
 use crate::{
-    AppendError, Appended, ClientAppend, CommitError, InternalAppendError, LastAppend, LeaderRecords,
-    PartitionReadError, PartitionRegistry, TopicPartitions,
+    AppendError, Appended, ClientAppend, CommitError, InternalAppendError, LeaderRecords, PartitionReadError,
+    PartitionRegistry, TopicPartitions,
 };
 
 const NOW: i64 = 1_700_000_000_000;
@@ -75,6 +75,7 @@ fn fixture_on(disk: SimDisk, durability: Durability, producer_bytes: usize) -> F
         caches: CacheLimits::default(),
         recovery_threads: 1,
         journal: JournalLimits::default(),
+        journal_options: None,
     };
     let dir = LogDir::open(Arc::new(disk.clone()), Path::new("/data"), config).expect("a fresh directory");
     let resources = Arc::new(Resources::default());
@@ -291,7 +292,10 @@ fn min_insync_is_capped_at_replication_factor() {
     };
     fixture.partition.assign(assignment, Duration::ZERO);
     assert!(matches!(fixture.produce(batch(&["a"])), Err(AppendError::NotEnoughReplicas { in_sync: 1, wanted: 2 })));
-    let only_leader = fixture.partition.append_client(Some(batch(&["a"]).into()), append_options(false), NOW);
+    let only_leader =
+        fixture
+            .partition
+            .append(Some(batch(&["a"]).into()), append_options(false), AppendTime::at(NOW), None, |_| true);
     assert!(only_leader.is_ok());
     assert_eq!(fixture.partition.in_sync_replicas(), 1);
 }
@@ -559,33 +563,6 @@ fn a_diverged_follower_starts_over_if_it_ends_at_the_leaders_start_within_a_batc
     partition.on_leader_records(&position, response, Duration::ZERO, NOW).expect("appended");
     assert_eq!((partition.log_start_offset(), partition.log_end_offset(), partition.high_watermark()), (5, 7, 7));
     assert_eq!(partition.log().latest_epoch(), Some(3));
-}
-
-#[test]
-fn leader_rejects_client_appends_during_handover() {
-    let fixture = fixture(Durability::Fsync);
-    let partition = &fixture.partition;
-    let produce = |batch: Bytes| partition.append_client(Some(batch.into()), append_options(true), NOW);
-    fixture.lead(5);
-    assert_eq!(partition.hand_over(), None, "no replica can take over");
-    produce(batch(&["a"])).expect("appended");
-    fixture.assign_to(NODE, 6, &[NODE, 2]);
-    produce(batch(&["b", "c"])).expect("appended");
-    assert_eq!(partition.hand_over(), Some(LastAppend { offset: 2, leader_epoch: 6 }));
-    let refused = produce(batch(&["d"])).expect_err("handover in progress");
-    assert!(matches!(refused, AppendError::HandsOver { leader_epoch: 6 }), "{refused}");
-    // Coordinators keep appending until leadership has moved.
-    assert_eq!(partition.append_internal(batch(&["offsets"]), None, NOW).expect("appended").base_offset, 3);
-    let mut over = Box::pin(partition.until_handed_over(6));
-    assert!((&mut over).now_or_never().is_none(), "still the leader");
-    fixture.assign_to(2, 7, &[NODE, 2]);
-    over.now_or_never().expect("leadership has moved");
-    // Client appends resume in a later epoch, and after a cancelled handover.
-    fixture.assign_to(NODE, 8, &[NODE, 2]);
-    produce(batch(&["d"])).expect("appended");
-    partition.hand_over().expect("a follower can take over");
-    partition.cancel_handover();
-    produce(batch(&["e"])).expect("appended");
 }
 
 /// When `min.insync.replicas` changes together with the assignment, commits use the higher value in between.

@@ -300,18 +300,6 @@ impl RemoteLog {
             corruption.remove(&self.partition_id());
         }
     }
-
-    /// Returns the aborted transactions with remote records in `from..to`. One that spans segments is repeated.
-    pub(crate) async fn aborted_transactions(&self, from: i64, to: i64) -> Result<Vec<AbortedTxn>> {
-        let mut aborted = Vec::new();
-        let mut next = from;
-        while let Some(segment) = self.find(next, |entry| entry.base_offset < to).await? {
-            let footer = self.footer(&segment).await?;
-            aborted.extend(aborted_in(&footer, from..to));
-            next = segment.end_offset;
-        }
-        Ok(aborted)
-    }
 }
 
 /// Returns the aborted transactions with records at `offsets`. A footer also lists those that end in later segments.

@@ -54,7 +54,6 @@ pub struct Metrics {
     pub network: Arc<NetworkMetrics>,
     /// Replication between brokers.
     pub replication: Arc<ReplicationCounts>,
-    pub majority: Arc<replication::MajorityCounts>,
     /// The group coordinator.
     pub groups: Arc<GroupMetrics>,
     /// Share groups.
@@ -79,7 +78,6 @@ impl Metrics {
             topics: Arc::default(),
             network: Arc::default(),
             replication: Arc::default(),
-            majority: Arc::default(),
             groups: Arc::default(),
             shares: Arc::default(),
             clients: ClientTelemetry::default(),
@@ -92,7 +90,6 @@ impl Metrics {
         metrics.collect_from(metrics.topics.clone());
         metrics.collect_from(metrics.network.clone());
         metrics.collect_from(metrics.replication.clone());
-        metrics.collect_from(metrics.majority.clone());
         metrics.collect_from(metrics.groups.clone());
         metrics.collect_from(metrics.shares.clone());
         metrics.collect_from(metrics.resources.clone());

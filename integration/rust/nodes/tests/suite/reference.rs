@@ -9,7 +9,7 @@ use goatq_integration::client::{self, CLIENT_TIMEOUT};
 use goatq_integration::cluster::{CLUSTER_ID, Cluster, create_topic, send_request, wait_for_brokers, wait_until};
 use goatq_integration::node::{Node, binary, free_port};
 use goatq_integration::peer::Peer;
-use goatq_protocol::KafkaApi;
+use goatq_protocol::ApiKey;
 use goatq_protocol::message::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use goatq_protocol::message::{ApiVersionsRequest, PushTelemetryRequest};
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
@@ -61,7 +61,7 @@ fn api_page_is_current() {
         [private requests](private-requests.md) under key 58.\n\n\
         | Key | API | Broker listeners | Controller listeners |\n|---|---|---|---|\n"
         .to_owned();
-    for key in KafkaApi::ALL {
+    for key in ApiKey::ALL {
         let [broker, controller] = listeners.each_ref().map(|apis| apis.get(&key.code()).map_or("no", String::as_str));
         page += &format!("| {} | {} | {broker} | {controller} |\n", key.code(), key.name());
     }

@@ -187,7 +187,7 @@ fn recover_with_second(run: &mut Run) -> Result<(), String> {
     run.reach("two replicas are in sync", |run| has_isr_of(run, 2))?;
     let has_copied = running_nodes(&run.machines)
         .iter()
-        .any(|view| view.id == SLOW && view.node.metrics.majority.copied_recoveries.get() == 1);
+        .any(|view| view.id == SLOW && view.node.metrics.replication.copied_recoveries.get() == 1);
     ensure(has_copied, "the slow replica has not counted its recovery")?;
     run.check_served()?;
     run.start_one(THIRD);

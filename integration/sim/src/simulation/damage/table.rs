@@ -16,7 +16,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use goatq_broker::partition::Partition;
+use goatq_partition::Partition;
 use goatq_storage::error::LogError;
 use goatq_storage::log::Log;
 use rand::SeedableRng;

@@ -33,7 +33,7 @@ impl Reader<'_> {
             idle.push(queue.wait());
         }
         let is_waiting = || cx.node.shares.is_waiting(params.group, params.member, cx.connection.id);
-        (idle.is_empty() || (!cx.connection.departure().has_happened() && is_waiting())).then_some(idle)
+        (idle.is_empty() || (!cx.connection.departure.has_happened() && is_waiting())).then_some(idle)
     }
 
     /// Returns the end offset of each queue that the group may see now.

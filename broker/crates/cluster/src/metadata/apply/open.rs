@@ -121,7 +121,6 @@ impl Parts {
                 let opened_end = self.opened_end(key, missing, dir, image);
                 self.keep_lost_offsets(key, &log, lost_until, image);
                 let partition = Partition::new(name, self.context.clone(), log, config, counts);
-                partition.set_majority_counts(self.metrics.majority.clone());
                 partition.set_opened_end(opened_end);
                 partition.record_tombstone_retention(self.clock.wall_ms());
                 if missing == Some(MissingRecords::Suspected) {

@@ -101,7 +101,7 @@ impl ReplicaFetchers {
             keys.extend(change.partitions.iter().map(|index| (change.id, *index)));
         }
         self.image = image;
-        let fetchers = self.parts.live_config.replica_fetchers();
+        let fetchers = self.parts.live_config.current().replication.fetchers;
         if std::mem::replace(&mut self.fetchers, fetchers) != fetchers {
             keys.extend(self.parts.partitions.snapshot().iter().map(|it| (it.topic_id(), it.index())));
         }

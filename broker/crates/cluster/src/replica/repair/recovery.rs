@@ -20,7 +20,7 @@ use goatq_rpc::read_replica::{ReadReplicaRequest, ReadReplicaResponse, VERSION};
 use goatq_runtime::backoff::ExponentialBackoff;
 use goatq_runtime::telemetry::health::{Health, Problem};
 use goatq_runtime::telemetry::log_limiter::log_limited;
-use goatq_runtime::telemetry::metrics::replication::MajorityCounts;
+use goatq_runtime::telemetry::metrics::replication::ReplicationCounts;
 use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
 
@@ -52,7 +52,7 @@ pub struct CrashRecovery {
     pub repairer: Arc<SegmentRepairer>,
     pub registration: Registration,
     pub health: Arc<Health>,
-    pub counts: Arc<MajorityCounts>,
+    pub counts: Arc<ReplicationCounts>,
 }
 
 /// The partitions for which this node has copied records.

@@ -29,7 +29,7 @@ impl Scrubber {
     async fn wait(&self, remaining: impl Fn() -> Duration) {
         let mut changes = self.parts.config.changes();
         loop {
-            let time = if self.parts.config.scrub_rate() == 0 { MAX_DELAY } else { remaining() };
+            let time = if self.parts.config.current().log.scrub.rate == 0 { MAX_DELAY } else { remaining() };
             if time.is_zero() {
                 return;
             }
@@ -51,8 +51,7 @@ impl Scrubber {
         let stored_bytes = self.stored_bytes.load(Ordering::Relaxed);
         let is_busy = self.dirs.iter().any(|dir| dir.log_dir.commit().is_short_of_bandwidth());
         let config = &self.parts.config;
-        let rate =
-            || if is_busy { config.busy_scrub_rate_for(stored_bytes) } else { config.scrub_rate_for(stored_bytes) };
+        let rate = || config.current().log.scrub.rate_for(stored_bytes, is_busy);
         self.rest(|| Duration::from_micros(cost.div_ceil(rate().max(1)))).await;
     }
 
@@ -64,7 +63,7 @@ impl Scrubber {
     }
 
     fn interval(&self) -> Duration {
-        self.parts.config.scrub_interval().max(MIN_REST)
+        self.parts.config.current().log.scrub.interval.max(MIN_REST)
     }
 
     pub(super) async fn scrub_metadata(self: Arc<Self>) {

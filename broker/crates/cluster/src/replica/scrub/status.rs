@@ -49,8 +49,8 @@ impl Scrubber {
     /// Returns the figures that need no look at the replicas.
     pub(super) fn totals(&self) -> ScrubStatus {
         let mut status = ScrubStatus {
-            is_enabled: self.parts.config.scrub_rate() > 0,
-            interval_seconds: self.parts.config.scrub_interval().as_secs(),
+            is_enabled: self.parts.config.current().log.scrub.rate > 0,
+            interval_seconds: self.parts.config.current().log.scrub.interval.as_secs(),
             has_completed_pass: true,
             checked_bytes: self.checked_bytes.load(Ordering::Relaxed),
             ..ScrubStatus::default()

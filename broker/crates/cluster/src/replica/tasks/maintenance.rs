@@ -70,7 +70,7 @@ fn maintain(parts: &TaskParts, dir: &LogDir, log_limiter: &SharedLogLimiter) {
     if let Some(journal) = dir.commit().journal() {
         journal.allow_files(journal_files(parts));
     }
-    dir.commit().configure_bypass(parts.config.journal_bypass());
+    dir.commit().configure_bypass(parts.config.current().log.journal_bypass);
     if let Some(error) = dir.maintain(now_ms).err().filter(|error| !matches!(error, MaintenanceError::Poisoned)) {
         log_limited!(log_limiter, warn, dir = %dir.path().display(), %error, "log directory maintenance failed; retrying");
     }

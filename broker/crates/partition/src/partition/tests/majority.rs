@@ -14,7 +14,6 @@ fn assign(partition: &Partition, partition_epoch: i32, isr: &[i32]) {
 /// Returns a leader that has synced one of three committed records.
 fn slow_leader() -> Fixture {
     let fixture = fixture(Durability::Fsync);
-    fixture.partition.set_majority_counts(Arc::default());
     assign(&fixture.partition, 0, &[1, 2, 3]);
     fixture.produce(batch(&["a"])).unwrap();
     fixture.sync();
@@ -32,7 +31,7 @@ fn consumers_read_what_the_leader_has_not_synced_but_checkpoints_stop_before_it(
     let partition = &fixture.partition;
     assert!(partition.is_committed(2, 5) && !partition.is_durable(2, 5));
     assert!(fixture.read(2, Isolation::LastStableOffset).unwrap() > 0);
-    assert_eq!(partition.majority_counts.get().unwrap().commits.get(), 1);
+    assert_eq!(partition.context.counts.majority_commits.get(), 1);
     partition.advance_start_offset(3).unwrap();
     for durable_end in [1, 3] {
         fixture.dir.save_start_offset(partition.log().name()).unwrap();

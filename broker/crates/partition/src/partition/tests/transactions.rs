@@ -137,12 +137,16 @@ fn aborts_come_by_first_offset_and_never_go_missing_with_their_segment() {
         partition.end_transaction(&end, NOW).unwrap();
     }
     fixture.sync();
-    #[expect(deprecated, reason = "released programs look aborts up this way")]
-    let aborted = || partition.aborted_transactions(0, 2).now_or_never().unwrap();
-    assert_eq!(Vec::from_iter(aborted().unwrap().iter().map(|txn| txn.producer_id)), [7, 8]);
+    let read = || {
+        partition
+            .read_batches(partition.leader_epoch(), 0, 1 << 20, Isolation::LastStableOffset)
+            .now_or_never()
+            .unwrap()
+    };
+    assert_eq!(Vec::from_iter(read().unwrap().aborted().iter().map(|txn| txn.producer_id)), [7, 8]);
     partition.log().advance_start_offset(4, 4).unwrap();
     assert_eq!(partition.log().retain(NOW, 4).unwrap().segments, 1);
-    assert!(matches!(aborted(), Err(PartitionReadError::OutOfRange { start: 4, .. })));
+    assert!(matches!(read(), Err(PartitionReadError::OutOfRange { start: 4, .. })));
 }
 
 #[test]

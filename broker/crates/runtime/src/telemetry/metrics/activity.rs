@@ -75,7 +75,7 @@ mod tests {
             let (now, micros) = (Duration::from_secs(2 * step), step % 7);
             metrics.requests.rotate(now);
             metrics.topics.topic("t").bytes_in.add(1000);
-            metrics.requests.record_completed(ApiKey::Produce, 9, Duration::from_micros(micros), Duration::ZERO);
+            metrics.requests.record_times(ApiKey::Produce, 9, Duration::from_micros(micros), Duration::ZERO);
             let later = Reading::new(&metrics, now);
             activity.record(&earlier, &later, step as i64 * 2000 + 3);
             let sample = activity.samples.back().unwrap();

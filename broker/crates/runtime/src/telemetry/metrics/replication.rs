@@ -31,6 +31,12 @@ pub struct ReplicationCounts {
     pub healed_logs: Count,
     /// Local logs that were missing acknowledged records when opened.
     pub short_logs: Count,
+    /// Advances of a high watermark past what an in-sync replica had synced.
+    pub majority_commits: Count,
+    /// Partitions that this node took over after a crash, for which it had to compare its log with other replicas.
+    pub compared_recoveries: Count,
+    /// Those for which it also had to copy records.
+    pub copied_recoveries: Count,
 }
 
 impl Collector for ReplicationCounts {
@@ -62,32 +68,10 @@ impl Collector for ReplicationCounts {
                 "Logs that were missing acknowledged records when opened.",
                 &self.short_logs,
             ),
-        ];
-        for (name, help, count) in counts {
-            Metric::counter(&mut encoder, name, help)?.count(&[], count.get())?;
-        }
-        Ok(())
-    }
-}
-
-/// The counters of `durability=fsync-majority`. [`ReplicationCounts`] is released and cannot grow.
-#[derive(Debug, Default)]
-pub struct MajorityCounts {
-    /// Advances of a high watermark past what an in-sync replica had synced.
-    pub commits: Count,
-    /// Partitions that this node took over after a crash, for which it had to compare its log with other replicas.
-    pub compared_recoveries: Count,
-    /// Those for which it also had to copy records.
-    pub copied_recoveries: Count,
-}
-
-impl Collector for MajorityCounts {
-    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        let counts = [
             (
                 "goatq_replication_majority_commits",
                 "Commits that did not wait for the sync of every in-sync replica.",
-                &self.commits,
+                &self.majority_commits,
             ),
             (
                 "goatq_replication_compared_recoveries",

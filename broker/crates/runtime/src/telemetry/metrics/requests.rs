@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use goatq_protocol::wire::Response;
-use goatq_protocol::{ApiKey, ErrorCode, KafkaApi, KafkaError};
+use goatq_protocol::{ApiKey, ErrorCode};
 use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
@@ -14,11 +14,11 @@ use prometheus_client::encoding::DescriptorEncoder;
 use super::encode::Metric;
 use super::histogram::{Histogram, QUANTILES, Snapshot};
 
-const KEYS: usize = KafkaApi::ALL[KafkaApi::ALL.len() - 1].code() as usize + 1;
+const KEYS: usize = ApiKey::ALL[ApiKey::ALL.len() - 1].code() as usize + 1;
 /// No API has more versions than this.
 const VERSIONS: usize = 32;
 /// Error codes start at -1. The highest comes just before `NONE` in the list.
-const ERRORS: usize = KafkaError::ALL[KafkaError::ALL.len() - 2].code() as usize + 2;
+const ERRORS: usize = ErrorCode::ALL[ErrorCode::ALL.len() - 2].code() as usize + 2;
 
 /// The sender of a Fetch. As in Kafka, a Fetch also counts as `FetchConsumer` or `FetchFollower`.
 #[derive(Debug, Clone, Copy)]
@@ -110,19 +110,14 @@ impl Default for RequestMetrics {
 }
 
 impl RequestMetrics {
-    fn api(&self, key: KafkaApi) -> Option<&ApiMetrics> {
+    fn api(&self, key: ApiKey) -> Option<&ApiMetrics> {
         let slot = self.apis.get(usize::try_from(key as i16).ok()?)?;
         Some(slot.get_or_init(Box::default))
     }
 
     /// Records a completed request. `local` is the processing time; `remote` is the time spent waiting for durability,
     /// other replicas, fetch data or a rebalance.
-    pub fn record_completed(&self, key: ApiKey, version: i16, local: Duration, remote: Duration) {
-        self.record_times(key.into(), version, local, remote);
-    }
-
-    /// Like [`Self::record_completed`], for any API.
-    pub fn record_times(&self, key: KafkaApi, version: i16, local: Duration, remote: Duration) {
+    pub fn record_times(&self, key: ApiKey, version: i16, local: Duration, remote: Duration) {
         if let Some(api) = self.api(key) {
             api.record(version, local, remote);
         }
@@ -141,11 +136,11 @@ impl RequestMetrics {
     }
 
     /// Records that a quota has throttled a request.
-    pub fn record_throttle(&self, key: KafkaApi, time: Duration) {
+    pub fn record_throttle(&self, key: ApiKey, time: Duration) {
         match key {
             // Private requests have no request metrics.
-            KafkaApi::Envelope => return,
-            KafkaApi::Fetch => self.consumer_fetches.throttle.observe(time),
+            ApiKey::Envelope => return,
+            ApiKey::Fetch => self.consumer_fetches.throttle.observe(time),
             _ => {}
         }
         if let Some(api) = self.api(key) {
@@ -156,15 +151,15 @@ impl RequestMetrics {
     /// Counts the error codes of a response: its own, and that of each topic, partition or group in it.
     pub fn record_error_codes<R: Response>(&self, response: &R, version: i16) {
         // Envelope carries goatQ's private requests, which have no request metrics.
-        if R::API == KafkaApi::Envelope {
+        if R::KEY == ApiKey::Envelope {
             return;
         }
         let mut successes = 0;
-        response.visit_error_codes(version, &mut |code| match KafkaError::from_code(code) {
-            Some(KafkaError::None) => successes += 1,
-            error => self.count_errors(R::API, error.unwrap_or(KafkaError::UnknownServerError).code(), 1),
+        response.visit_error_codes(version, &mut |code| match ErrorCode::from_code(code) {
+            Some(ErrorCode::None) => successes += 1,
+            error => self.count_errors(R::KEY, error.unwrap_or(ErrorCode::UnknownServerError).code(), 1),
         });
-        self.count_errors(R::API, KafkaError::None.code(), successes);
+        self.count_errors(R::KEY, ErrorCode::None.code(), successes);
     }
 
     /// Records `count` response entries with `error` (Kafka counts NONE too).
@@ -172,7 +167,7 @@ impl RequestMetrics {
         self.count_errors(key.into(), error.code(), count);
     }
 
-    fn count_errors(&self, key: KafkaApi, code: i16, count: u64) {
+    fn count_errors(&self, key: ApiKey, code: i16, count: u64) {
         let slot = usize::try_from(i32::from(code) + 1).ok();
         if let Some(slot) = self.api(key).zip(slot).and_then(|(api, slot)| api.by_error.get(slot)) {
             slot.fetch_add(count, Ordering::Relaxed);
@@ -199,7 +194,7 @@ impl RequestMetrics {
     }
 
     fn used(&self) -> impl Iterator<Item = (&'static str, &ApiMetrics)> {
-        let name = |key: usize| i16::try_from(key).ok().and_then(KafkaApi::from_code).map(|key| key.name());
+        let name = |key: usize| i16::try_from(key).ok().and_then(ApiKey::from_code).map(|key| key.name());
         let apis = self.apis.iter().enumerate().filter_map(move |(key, slot)| Some((name(key)?, slot.get()?.as_ref())));
         apis.chain([("FetchConsumer", &self.consumer_fetches), ("FetchFollower", &self.follower_fetches)])
     }
@@ -227,7 +222,7 @@ impl RequestMetrics {
             for (slot, count) in api.by_error.iter().enumerate() {
                 let count = count.load(Ordering::Relaxed);
                 if count > 0 {
-                    let error = KafkaError::from_code(slot as i16 - 1).map_or("UNKNOWN", |error| error.name());
+                    let error = ErrorCode::from_code(slot as i16 - 1).map_or("UNKNOWN", |error| error.name());
                     errors.count(&[("request", name), ("error", error)], count)?;
                 }
             }

@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
-use goatq_broker::net::{
+use goatq_net::{
     BoundListeners, CloseReason, ConnectionConfig, ConnectionInfo, DeadlineConfig, LimitConfig, ListenerSecurity,
     NetConfig, Outcome, Reply, Server, Service, SocketConfig, Started,
 };
-use goatq_broker::runtime::budget::MemoryBudget;
-use goatq_broker::runtime::threads::workers::Workers;
-use goatq_broker::telemetry::metrics::network::NetworkMetrics;
+use goatq_runtime::budget::MemoryBudget;
+use goatq_runtime::telemetry::metrics::network::NetworkMetrics;
+use goatq_runtime::threads::workers::Workers;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
