@@ -27,12 +27,8 @@ pub enum Comparison {
         outliers: Vec<(i32, i64)>,
     },
     /// No majority agrees.
+    #[serde(rename = "SplitAfter")]
     Split {
-        /// The first of the nodes that were compared.
-        nodes: Vec<i32>,
-    },
-    /// Like [`Self::Split`], for nodes that are newer than release 0.3.
-    SplitAfter {
         /// The first of the nodes that were compared.
         nodes: Vec<i32>,
         /// The time that all clocks have reached, in Unix milliseconds.
@@ -62,11 +58,6 @@ impl Readings {
         self.nodes.insert(node_id, Reading { origin_ms: wall_ms.saturating_sub(now_ms), received_ms: now_ms });
     }
 
-    /// Returns the time of the clock that is furthest behind.
-    pub(crate) fn earliest_ms(&self, now_ms: i64) -> Option<i64> {
-        self.nodes.values().map(|reading| reading.origin_ms.saturating_add(now_ms)).min()
-    }
-
     /// `members` are the voters and the registered brokers.
     pub(crate) fn compare(&self, members: &BTreeSet<i32>, max_skew_ms: u64, now_ms: i64) -> Comparison {
         let mut origins: Vec<_> = self.nodes.values().map(|reading| reading.origin_ms).collect();
@@ -88,7 +79,8 @@ impl Readings {
         } else if awaited > 0 {
             Comparison::Pending
         } else {
-            Comparison::Split { nodes: self.nodes.keys().copied().take(MAX_NAMED).collect() }
+            let earliest_ms = origins.into_iter().fold(median, i64::min).saturating_add(now_ms);
+            Comparison::Split { nodes: self.nodes.keys().copied().take(MAX_NAMED).collect(), earliest_ms }
         }
     }
 }
@@ -119,8 +111,8 @@ mod tests {
         assert_eq!(compare(3, &[0, 0, DAY], 0), majority(0, &[(3, DAY)]));
         assert_eq!(compare(5, &[-DAY, 0, 0, 0, DAY], 0), majority(0, &[(1, -DAY), (5, DAY)]));
         assert_eq!(compare(5, &[i64::MIN, 0, 0, 0, i64::MAX], 0), majority(0, &[(1, i64::MIN), (5, i64::MAX)]));
-        assert_eq!(compare(2, &[0, DAY], 0), Comparison::Split { nodes: vec![1, 2] });
-        assert_eq!(compare(4, &[0, 0, DAY, DAY], 0), Comparison::Split { nodes: vec![1, 2, 3, 4] });
+        assert!(matches!(compare(2, &[0, DAY], 0), Comparison::Split { nodes, .. } if nodes == [1, 2]));
+        assert!(matches!(compare(4, &[0, 0, DAY, DAY], 0), Comparison::Split { nodes, .. } if nodes == [1, 2, 3, 4]));
     }
 
     #[test]
@@ -128,7 +120,7 @@ mod tests {
         assert_eq!(compare(3, &[0, 0], 0), majority(0, &[]));
         assert_eq!(compare(3, &[DAY], COLLECTION_MS - 1), Comparison::Pending);
         assert_eq!(compare(3, &[DAY, 0], COLLECTION_MS - 1), Comparison::Pending);
-        assert_eq!(compare(3, &[DAY, 0], COLLECTION_MS), Comparison::Split { nodes: vec![1, 2] });
+        assert!(matches!(compare(3, &[DAY, 0], COLLECTION_MS), Comparison::Split { nodes, .. } if nodes == [1, 2]));
         assert_eq!(compare(3, &[0], COLLECTION_MS), majority(COLLECTION_MS, &[]));
     }
 

@@ -17,7 +17,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::decide::subjects::REPLICA_MARKS;
 use crate::decide::{DURABILITY, settings};
-use crate::format::Gate;
 use crate::image::{ConfigResource, MetadataImage, PartitionImage};
 
 /// The number of syncs that stands for every in-sync replica.
@@ -45,10 +44,7 @@ impl Durability {
     /// Returns the topic's config, else the dynamic cluster default, else the stored value.
     pub fn of(image: &MetadataImage, topic: &str) -> Option<Self> {
         let value = image.configs.value(&ConfigResource::topic(topic), DURABILITY);
-        match Self::parse(value.or_else(|| settings::DURABILITY.cluster_wide(image))?)? {
-            Self::FsyncMajority if !image.features.allows(Gate::MajoritySyncs) => Some(Self::Fsync),
-            durability => Some(durability),
-        }
+        Self::parse(value.or_else(|| settings::DURABILITY.cluster_wide(image))?)
     }
 
     /// Returns how many replicas must have synced a record. A reassignment changes what a majority is, so it waits for

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use bytestring::ByteString;
 
-use crate::format::{BASE_FORMAT_LEVEL, FORMAT_FEATURE, LATEST_FORMAT_LEVEL};
+use crate::format::{FORMAT_FEATURE, LATEST_FORMAT_LEVEL, MIN_FORMAT_LEVEL};
 
 /// The metadata format and inter-broker protocol version.
 pub const METADATA_VERSION: &str = "metadata.version";
@@ -70,12 +70,12 @@ impl SupportedFeatures {
             (KRAFT_VERSION, FeatureRange { min: 0, max: 1, initial: 1 }),
             (TRANSACTION_VERSION, FeatureRange { min: 0, max: 2, initial: 2 }),
             (GROUP_VERSION, FeatureRange { min: 0, max: 1, initial: 1 }),
-            // Level 1 has dead-letter queues too, and unlike level 2 it lets nodes of release 0.3 register.
+            // Level 1 has dead-letter queues too.
             (SHARE_VERSION, FeatureRange { min: 0, max: 2, initial: 1 }),
             // Enabled together with the format level that has its records.
             (STREAMS_VERSION, FeatureRange { min: 0, max: 1, initial: 0 }),
             // The level of a new cluster depends on all its nodes; the leader sets it when it forms the cluster.
-            (FORMAT_FEATURE, FeatureRange { min: BASE_FORMAT_LEVEL, max: LATEST_FORMAT_LEVEL, initial: 0 }),
+            (FORMAT_FEATURE, FeatureRange { min: MIN_FORMAT_LEVEL, max: LATEST_FORMAT_LEVEL, initial: 0 }),
         ])
     }
 

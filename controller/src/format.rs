@@ -1,22 +1,22 @@
 //! The format level: which metadata records and files the nodes of a cluster may write.
 //!
-//! Level 1 has the formats of release 0.1. [`Gate`] lists what each later level allows. Level 2 also adds the format
-//! level record, the removal history in snapshots, and `.goatq-format` in log directories.
+//! Level 1 has the formats of release 0.1. This build reads the data of every level, but serves only from
+//! [`MIN_FORMAT_LEVEL`] on; a cluster below that [raises itself](crate::migration).
 //!
 //! Each record type names its level in the table of [`crate::record`]. [`crate::replay::replay`] rejects a record above
 //! the cluster's level, and the leader replays every record before it proposes it, so such a record never reaches the
 //! log. Snapshots leave such records out.
 //!
-//! Level 1 is never written down: a level 1 broker cannot register in a cluster that has a feature it does not know.
+//! Level 1 is never written down.
 
 /// The name of the format level in Kafka's feature APIs.
 pub const FORMAT_FEATURE: &str = "goatq.format.version";
 /// The level of a cluster that has never raised it, and the only level of a node that reports none.
 pub const BASE_FORMAT_LEVEL: i16 = 1;
+/// The lowest level at which this build serves: the newest one of the previous release.
+pub const MIN_FORMAT_LEVEL: i16 = 5;
 /// The newest level that this build supports.
 pub const LATEST_FORMAT_LEVEL: i16 = 5;
-/// The level from which the metadata can hold [annotations](crate::image::AnnotationsImage).
-pub const ANNOTATIONS_LEVEL: i16 = Gate::Annotations.level();
 
 macro_rules! gates {
     ($($(#[$doc:meta])* $name:ident = $level:literal,)*) => {
@@ -37,6 +37,8 @@ macro_rules! gates {
     };
 }
 
+// A node checks only the gates above `MIN_FORMAT_LEVEL`. The others serve the migration, and the commands and mirrors
+// that talk to an older cluster.
 gates! {
     /// Mirrors and restores.
     Mirrors = 2,
@@ -44,44 +46,22 @@ gates! {
     Queues = 2,
     /// Recoverable topics.
     Undelete = 2,
-    /// Delegation tokens.
-    DelegationTokens = 2,
     /// Streams groups.
     StreamsGroups = 2,
-    /// ACLs whose host is a network.
-    AclNetworks = 2,
-    /// Every broker serves FetchAhead.
-    FetchAhead = 2,
     /// Every broker serves the private requests that report on queues, tiers and backups.
     PrivateRequests = 2,
     /// [Annotations](crate::image::AnnotationsImage) in the metadata, and all that is stored in them.
     Annotations = 3,
     /// A queue's locks are durable, and retention spares its backlog.
     KeptJobs = 3,
-    /// Every broker validates records against their schemas.
-    SchemaValidation = 3,
-    /// Active segments may end in more than a block of zeros.
-    ExtendedSegments = 3,
     /// A promotion records its origins, and a mirror can be reversed.
     MirrorReversal = 4,
     /// Encrypted secrets in the metadata.
     EncryptedSecrets = 4,
     /// The journal may be on another disk.
     ExternalJournal = 4,
-    /// Log start offsets in the metadata.
-    LogStarts = 4,
-    /// Every broker parses a stored Protobuf schema of more than 1 MiB.
-    LargeSchemas = 4,
-    /// Every broker reads SQS's form of a task handle.
-    SqsTaskHandles = 4,
-    /// Every controller keeps leaderships off a broker in maintenance.
-    Maintenance = 4,
     /// The settings on which leaders and the controller must agree are stored in the metadata.
     ClusterSettings = 5,
-    /// The controller asks leaders to drain before it moves their leaderships.
-    Handovers = 5,
-    /// Voters tell a broker which others cannot reach it.
-    CutLinks = 5,
     /// `durability=fsync-majority`, and the marks on replicas that elections need for it.
     MajoritySyncs = 5,
 }
@@ -94,7 +74,7 @@ gates! {
 )]
 pub struct UnsupportedFormat(i16);
 
-/// Checks that this build supports `level`.
+/// Checks that this build reads the data of `level`.
 ///
 /// # Errors
 /// It does not.

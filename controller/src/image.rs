@@ -83,6 +83,11 @@ impl Default for MetadataImage {
 }
 
 impl MetadataImage {
+    /// Returns whether the cluster has formed below the lowest format level that this build serves.
+    pub fn needs_migration(&self) -> bool {
+        !self.cluster_id.is_empty() && self.features.format_level() < crate::format::MIN_FORMAT_LEVEL
+    }
+
     /// Returns a resource's dynamic config, or `None` if it has none.
     pub fn config(&self, resource: &ConfigResource) -> Option<&BTreeMap<String, String>> {
         self.configs.get(resource)

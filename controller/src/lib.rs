@@ -29,6 +29,7 @@ pub mod format;
 pub mod image;
 mod links;
 pub mod liveness;
+pub mod migration;
 pub mod placement;
 pub mod planted;
 pub mod raft;

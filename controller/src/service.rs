@@ -33,6 +33,7 @@ use crate::{
     balance::{BalanceSettings, own_moves::OwnMoves},
     decide::{Command, ConfigValidator, TopicDefaults},
     feature::SupportedFeatures,
+    format::{LATEST_FORMAT_LEVEL, MIN_FORMAT_LEVEL},
     image::{Endpoint, MetadataImage, SharedImage},
     liveness::{BrokerSessions, LostNodes},
     planted::Planted,
@@ -62,6 +63,7 @@ mod handover;
 mod identity;
 mod leader;
 mod links;
+mod migration;
 pub(crate) mod open;
 mod queue;
 mod registration;
@@ -84,8 +86,8 @@ pub use activity::{CommitTotals, QuorumActivity};
 pub use beacons::SilenceConfig;
 use calls::LeaderRequest;
 pub use clocks::CompareClock;
-pub use handover::{BeginHandover, DeposedLeader, DrainResponse};
-pub use reports::{BrokerReport, DescribeUsage, ExtendedReport, Usage};
+pub use handover::{BeginHandover, DeposedLeader};
+pub use reports::{BrokerReport, DescribeUsage, Usage};
 pub use restarts::RecentAddresses;
 use writer::Submission;
 
@@ -115,6 +117,10 @@ pub struct ClusterConfig {
     pub topic_defaults: TopicDefaults,
     /// Feature levels that can be finalized.
     pub features: SupportedFeatures,
+    /// The highest format level at which a new cluster forms. Simulations lower it, to run the migration.
+    pub first_format_level: i16,
+    /// `format.migration.lost.voters`.
+    pub lost_voters: BTreeSet<i32>,
     /// Quorum timeouts and intervals.
     pub timing: QuorumTiming,
     /// Static balancer settings, which dynamic configs override.
@@ -140,6 +146,8 @@ impl ClusterConfig {
             session_timeout: Duration::from_secs(9),
             topic_defaults: TopicDefaults::default(),
             features: SupportedFeatures::current(),
+            first_format_level: LATEST_FORMAT_LEVEL,
+            lost_voters: BTreeSet::new(),
             timing: QuorumTiming::ALONE,
             balance: BalanceSettings::default(),
             seed,
@@ -340,9 +348,8 @@ struct Running {
     own_moves: tokio::sync::Mutex<OwnMoves>,
     /// On the leader: its term, and the clock readings that nodes sent in it.
     clocks: Mutex<Option<(u64, crate::clocks::Readings)>>,
-    /// This node's static values of the settings that elections rely on.
-    file_settings: std::sync::OnceLock<crate::decide::settings::FileSettings>,
     handovers: handover::Handovers,
+    migration: migration::Migration,
     /// Held while the membership changes.
     membership_lock: tokio::sync::Mutex<()>,
     local: LocalNode,
@@ -442,8 +449,18 @@ impl Controller {
         self.call(command).await
     }
 
-    /// Like [`Controller::submit`], but fails instead of forwarding if this node is not the leader.
+    /// Like [`Controller::submit`], but fails instead of forwarding if this node is not the leader. It also fails
+    /// until the cluster has formed and [migrated](crate::migration).
     pub async fn submit_here<C: Command>(&self, command: C) -> Result<C::Response, SubmitError> {
+        // The rules assume the formats of a level that this build serves.
+        if self.image().features.format_level() < MIN_FORMAT_LEVEL {
+            return Err(self.not_leader());
+        }
+        self.enqueue(command).await
+    }
+
+    /// Hands a command to the writer, at any format level.
+    async fn enqueue<C: Command>(&self, command: C) -> Result<C::Response, SubmitError> {
         let (reply, response) = oneshot::channel();
         let job = Submission::new(command, reply);
         self.running.queue.send(Box::new(job)).await?;

@@ -16,6 +16,7 @@ mod http;
 mod inodes;
 mod keys;
 mod listeners;
+mod migration;
 mod mirrors;
 mod network;
 mod preflight;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use goatq_controller::balance::safeguards::BrokerProfile;
-use goatq_controller::service::{BrokerReport, ExtendedReport};
+use goatq_controller::service::BrokerReport;
 use goatq_node::{Node, profile};
 use goatq_protocol::Uuid;
 use goatq_runtime::backoff::ExponentialBackoff;
@@ -87,7 +87,7 @@ fn free(dir: &Arc<LogDir>) -> u64 {
     dir.health().last_space().filter(|_| has_room).map_or(0, |space| space.available)
 }
 
-fn report(node: &Node) -> ExtendedReport {
+fn report(node: &Node) -> BrokerReport {
     let image = node.image();
     let mut partitions: BTreeMap<Uuid, Vec<(i32, u64)>> = BTreeMap::new();
     let mut catching_up_bytes = 0;
@@ -107,12 +107,13 @@ fn report(node: &Node) -> ExtendedReport {
             tracing::debug!(%error, "failed to check the free space; reporting the last result");
         }
     }
-    let report = BrokerReport {
+    BrokerReport {
         id: node.id,
         free_bytes: node.directories.open().iter().map(free).sum(),
         partitions: partitions.into_iter().collect(),
-    };
-    ExtendedReport { report, profile: Some(profile::of(node)), catching_up_bytes }
+        profile: profile::of(node),
+        catching_up_bytes,
+    }
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::defaults::Stricter;
 use super::{Load, PartitionLoad, PlacementStatus, Reason};
 
-/// What a broker says about its fitness for more replicas. What an older release omits does not count against it.
+/// What a broker says about its fitness for more replicas. What it omits does not count against it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct BrokerProfile {

@@ -44,9 +44,6 @@ impl Command for RecordBackup {
     type Response = ();
 
     fn decide(self, cx: &mut Context<'_>) -> Decision<()> {
-        if !BACKUPS.is_allowed(cx.image) {
-            return Decision::unchanged(());
-        }
         let (own, others): (Vec<_>, Vec<_>) = backup_series(cx.image).partition(|(id, _)| *id == self.series);
         let before = own.into_iter().next().map(|(_, series)| series).unwrap_or_default();
         let after = BackupSeries {

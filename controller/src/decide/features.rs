@@ -133,11 +133,14 @@ impl Command for UpdateFeatures {
     }
 }
 
-/// The records that raise the format level. Leaving the base level also enables streams groups.
+/// The records that raise the format level, and those that keep what the former level only implied.
 pub(crate) fn raise_format_level(cx: &Context<'_>, level: i16) -> Vec<MetadataRecord> {
     let mut records = vec![FormatLevelRecord { level }.into()];
     if !cx.image.features.allows(Gate::StreamsGroups) && cx.supported.get(STREAMS_VERSION).is_some() {
         records.push(level_record(&STREAMS_VERSION.into(), 1));
+    }
+    if !cx.image.features.allows(Gate::Annotations) {
+        records.extend(super::undelete::implied_grace(cx.image));
     }
     records
 }
@@ -167,9 +170,6 @@ fn check(update: &FeatureUpdate, cx: &Context<'_>) -> Result<(), FeatureRefusal>
         return Err(FeatureRefusal::Negative);
     }
     let FeatureRange { min, max, .. } = cx.supported.get(&update.name).ok_or(FeatureRefusal::Unsupported)?;
-    // A node that is rolled back could neither register nor read the records of streams groups.
-    let needs_format = update.name == STREAMS_VERSION && !cx.image.features.allows(Gate::StreamsGroups);
-    let max = if needs_format { 0 } else { max };
     if !(min..=max).contains(&update.level) {
         return Err(FeatureRefusal::OutOfRange { min, max });
     }

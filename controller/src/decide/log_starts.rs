@@ -31,10 +31,9 @@ impl LogStart {
         (assigned.unclean_epoch <= start.leader_epoch).then_some(start)
     }
 
-    /// Returns whether the metadata can hold this deletion, and lacks it.
+    /// Returns whether the metadata lacks this deletion.
     pub fn is_unrecorded(self, image: &MetadataImage, topic_id: Uuid, partition: i32) -> bool {
-        LOG_STARTS.is_allowed(image)
-            && self.offset > Self::of(image, topic_id, partition).map_or(0, |known| known.offset)
+        self.offset > Self::of(image, topic_id, partition).map_or(0, |known| known.offset)
     }
 }
 

@@ -19,7 +19,6 @@ use super::partitions::{CreatePartitions, MorePartitions};
 use super::subjects::{MIRROR_GAPS, MIRROR_SETTINGS, ORIGINS};
 use super::topics::{CreateTopics, NewTopic};
 use super::{Command, Context, Decision};
-use crate::format::Gate;
 use crate::image::{Acl, ConfigResource, MetadataImage, ProducerIdRanges};
 use crate::record::{
     MetadataRecord, MirrorProducerIdsRecord, MirrorRecord, MirrorTopicRecord, ProducerIdsRecord, RemoveTopicRecord,
@@ -37,9 +36,6 @@ const MAX_SOURCE_EPOCH: i32 = 1 << 30;
 /// Why a mirror was not changed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum MirrorChangeError {
-    /// The cluster's format level has no mirrors.
-    #[error("Mirrors need format level 2. Run `goatq cluster upgrade`.")]
-    FormatLevel,
     /// The name is taken.
     #[error("A mirror of that name exists. Use --replace to change its settings.")]
     Exists,
@@ -64,12 +60,6 @@ pub enum MirrorChangeError {
     /// The promotion was checked against other topics or partitions than the mirror has now.
     #[error("The mirror's topics changed meanwhile. Try again.")]
     TopicsChanged,
-    /// The change is stored in annotations, which the cluster's format level lacks.
-    #[error("This needs format level {level}. Run `goatq cluster upgrade`.", level = Gate::Annotations.level())]
-    NeedsAnnotations,
-    /// The cluster's format level has no reversed mirrors.
-    #[error("Reversing a mirror needs format level {level}. Run `goatq cluster upgrade`.", level = Gate::MirrorReversal.level())]
-    NeedsReversal,
 }
 
 /// Creates a mirror or replaces its settings.
@@ -86,9 +76,6 @@ pub struct CreateMirror {
 impl CreateMirror {
     /// Returns the id of the mirror to replace, if any.
     fn check(&self, image: &MetadataImage) -> Result<Option<Uuid>, MirrorChangeError> {
-        if image.features.format_level() < MetadataRecord::from(MirrorRecord::default()).format_level() {
-            return Err(MirrorChangeError::FormatLevel);
-        }
         if self.mirror.source_cluster_id == image.cluster_id {
             return Err(MirrorChangeError::OwnCluster);
         }
@@ -157,9 +144,9 @@ pub enum MirrorChange {
         /// Whether to delete its read-only topics. Otherwise it must have none.
         topics: bool,
     },
-    /// Changes the gaps of partitions, given by topic id and index. Needs format level 3.
+    /// Changes the gaps of partitions, given by topic id and index.
     Gaps(Vec<(Uuid, i32, GapChange)>),
-    /// Changes users, quotas and group configs. Needs format level 3.
+    /// Changes users, quotas and group configs.
     Settings(Vec<SettingChange>),
     /// Deletes the mirror and, in the same step, what it copied.
     Discard {
@@ -177,9 +164,9 @@ pub enum MirrorChange {
         /// Its id in the source.
         source_topic_id: Uuid,
     },
-    /// As [`MirrorChange::Promote`], and records what a reversal needs. Needs format level 4.
+    /// As [`MirrorChange::Promote`], and records what a reversal needs.
     PromoteReversibly { topics: Vec<(Uuid, Vec<i32>)>, whole: bool, circumstances: reversal::Circumstances },
-    /// As [`MirrorChange::Adopt`], and gives up the records that the source lacks. Needs format level 4.
+    /// As [`MirrorChange::Adopt`], and gives up the records that the source lacks.
     Reclaim(Vec<reversal::Reclaimed>),
     /// Lets the mirror delete these ACLs, as if it had copied them.
     TakeOverAcls(Vec<Acl>),
@@ -205,10 +192,6 @@ fn change(mirror_id: Uuid, change: MirrorChange, cx: &mut Context<'_>) -> Change
     let follows = |name: &str| image.topics.id_of(name).and_then(|id| read_only(image, mirror_id, id)).is_some();
     let records = match change {
         MirrorChange::Delete { topics } => delete(image, mirror, topics, |_| true)?,
-        MirrorChange::Settings(_) | MirrorChange::Discard { .. } if !MIRROR_SETTINGS.is_allowed(image) => {
-            return Err(MirrorChangeError::NeedsAnnotations);
-        }
-        MirrorChange::Gaps(_) if !MIRROR_GAPS.is_allowed(image) => return Err(MirrorChangeError::NeedsAnnotations),
         MirrorChange::Discard { topics, kept, settings } => {
             let kept = BTreeSet::from_iter(kept);
             let deleted = delete(image, mirror, topics, |acl| kept.contains(acl))?;
@@ -233,9 +216,6 @@ fn change(mirror_id: Uuid, change: MirrorChange, cx: &mut Context<'_>) -> Change
             return Ok(Decision { records, response: failures(results) });
         }
         MirrorChange::Adopt { topic_id, source_topic_id } => vec![adopt(image, mirror_id, topic_id, source_topic_id)?],
-        MirrorChange::PromoteReversibly { .. } | MirrorChange::Reclaim(_) if !ORIGINS.is_allowed(image) => {
-            return Err(MirrorChangeError::NeedsReversal);
-        }
         MirrorChange::PromoteReversibly { topics, whole, circumstances } => {
             let promotion = promote(image, mirror, &topics.into_iter().collect(), whole)?;
             [reversal::record_origins(image, mirror, &promotion, &circumstances), promotion].concat()

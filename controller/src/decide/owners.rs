@@ -47,7 +47,7 @@ impl Command for ConfigureWithOwner {
             ConfigUpdate::Replace(command) => (command.validate_only, command.decide(cx)),
             ConfigUpdate::Change(command) => (command.validate_only, command.decide(cx)),
         };
-        if validate_only || !DEAD_LETTER_OWNER.is_allowed(cx.image) {
+        if validate_only {
             return decision;
         }
         let mut new_topics = BTreeMap::new();
@@ -87,9 +87,6 @@ impl Command for SetMirrorOwner {
     type Response = ();
 
     fn decide(self, cx: &mut Context<'_>) -> Decision<()> {
-        if !MIRROR_OWNER.is_allowed(cx.image) {
-            return Decision::unchanged(());
-        }
         let mirrors = cx.image.topics.mirrors();
         let mut records = MIRROR_OWNER.remove_if(cx.image, |id| mirrors.iter().all(|mirror| mirror.id != id));
         let id = mirrors.by_name(&self.name).map(|mirror| mirror.id);

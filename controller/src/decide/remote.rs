@@ -181,7 +181,7 @@ impl Command for SwapStoreAnnotation {
         let image = cx.image;
         let based_on = cx.image.applied_index;
         let current = TIERED_STORE.text(image, &self.key).map(str::to_owned);
-        if current != self.expected || current == self.value || !TIERED_STORE.is_allowed(image) {
+        if current != self.expected || current == self.value {
             return Decision::unchanged(Swapped { value: current, based_on });
         }
         let mut records = TIERED_STORE.remove_if(image, |key| {
@@ -206,9 +206,6 @@ pub(super) fn on_config_change(
     let enabled = is_set(Some(after), ENABLE);
     if resource.kind != ConfigKind::Topic || enabled == is_set(image.config(resource), ENABLE) {
         return Ok(Vec::new());
-    }
-    if image.features.format_level() < MetadataRecord::from(RemoteLogRecord::default()).format_level() {
-        return Err(InvalidConfig("Tiered storage needs format level 2. Run `goatq cluster upgrade`.".into()));
     }
     let Some(topic_id) = image.topics.id_of(&resource.name).filter(|_| !enabled) else { return Ok(Vec::new()) };
     if !is_set(Some(after), DELETE_ON_DISABLE) {

@@ -1,11 +1,12 @@
-//! The static settings that elections rely on. From format level 5, all nodes take them from the metadata.
+//! The static settings that elections rely on. All nodes take them from the metadata.
 //!
 //! Each node records what its file says. The files of the nodes that act on a setting decide its stored value:
 //!
 //! 1. Once they all have the same value, that is stored. A node that is down counts with its last report.
 //! 2. While they differ, the stored value holds.
 //! 3. The first value is the safest of theirs. It is chosen again for each node that joins before the first topic
-//!    exists, so that the order in which a new cluster's nodes start does not matter.
+//!    exists, and for each broker whose replicas are older than its first report, as after a
+//!    [migration](crate::migration). So the order in which the nodes start does not matter.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -128,7 +129,7 @@ impl ReportSettings {
     pub(crate) fn records(&self, image: &MetadataImage, quorum: &Quorum) -> Vec<MetadataRecord> {
         let is_member =
             |id| image.brokers.get(id).is_some() || quorum.voters.contains(&id) || quorum.observers.contains(&id);
-        if !NODE_SETTINGS.is_allowed(image) || !is_member(self.node_id) {
+        if !is_member(self.node_id) {
             return Vec::new();
         }
         let mut records = NODE_SETTINGS.remove_if(image, |id| !is_member(id));
@@ -137,7 +138,7 @@ impl ReportSettings {
         if previous.as_ref() != Some(&self.file) {
             records.push(NODE_SETTINGS.set(&self.node_id, Some(&self.file)));
         }
-        let is_forming = previous.is_none() && image.topics.is_empty();
+        let is_forming = previous.is_none() && (image.topics.is_empty() || has_replicas(image, self.node_id));
         for setting in SETTINGS {
             let Some(value) = setting.choose(image, &quorum.voters, &files, is_forming) else { continue };
             if setting.stored(image) == Some(value) {
@@ -152,6 +153,11 @@ impl ReportSettings {
         records.extend(syncs::on_config_changes(image, &TopicDefaults::default(), &records));
         records
     }
+}
+
+fn has_replicas(image: &MetadataImage, broker: i32) -> bool {
+    let mut partitions = image.topics.all().flat_map(|topic| &topic.partitions);
+    partitions.any(|partition| partition.replicas.contains(&broker) && !partition.adding_replicas.contains(&broker))
 }
 
 #[cfg(test)]

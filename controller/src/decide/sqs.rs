@@ -5,7 +5,6 @@ use serde::{Deserialize, Serialize};
 
 use super::subjects::{ACCESS_KEYS, COPIED_KEYS, MOVE_TASKS, RECEIPT_KEY, Row};
 use super::{Command, Context, Decision};
-use crate::format::Gate;
 use crate::image::MetadataImage;
 use crate::record::annotation;
 
@@ -21,7 +20,7 @@ pub enum SqsSubject {
     ReceiptKey,
     /// The latest move tasks, by the id of their source's topic.
     MoveTasks,
-    /// The id of the mirror that has copied each access key. Needs format level 4.
+    /// The id of the mirror that has copied each access key.
     CopiedKeys,
 }
 
@@ -60,9 +59,6 @@ pub enum SwapError {
     /// The subject has [`MAX_KEYS`] keys.
     #[error("The cluster holds {MAX_KEYS} of these, which is the limit.")]
     Full,
-    /// The metadata cannot store annotations yet.
-    #[error("This needs format level {level}; raise it with `goatq cluster upgrade`.", level = Gate::Annotations.level())]
-    FormatLevel,
 }
 
 /// Replaces a value if it is the expected one. It has no `Debug`, because values hold secrets.
@@ -84,9 +80,6 @@ impl Command for SwapSqsValue {
     fn decide(self, cx: &mut Context<'_>) -> Decision<Self::Response> {
         let image = cx.image;
         let subject = self.subject;
-        if !image.features.allows(subject.row().gate) {
-            return Decision::unchanged(Err(SwapError::FormatLevel));
-        }
         if subject.get(image, &self.key) != self.expected.as_deref() {
             return Decision::unchanged(Err(SwapError::Changed));
         }

@@ -1,4 +1,4 @@
-//! The subjects of [annotations](crate::image::AnnotationsImage): their stored names and types, gates and secrecy.
+//! The subjects of [annotations](crate::image::AnnotationsImage): their stored names, types and secrecy.
 //!
 //! docs/internals/controller.md says what each holds. Its owner bounds the keys and removes obsolete ones. Only brokers
 //! interpret a value of type `String`.
@@ -16,40 +16,39 @@ use super::mirrors::Gaps;
 use super::mirrors::reversal::{Origin, Rewind};
 use super::settings::FileSettings;
 use crate::durability::Marks;
-use crate::format::Gate;
 use crate::image::{Acl, ConfigResource, MetadataImage};
 use crate::raft::origin::Origin as ClusterOrigin;
 use crate::record::{MetadataRecord, MirrorRecord, annotation};
 
 macro_rules! subjects {
-    ($($id:ident: <$key:ty, $value:ty> = $name:literal, $gate:ident, $secrecy:ident;)*) => {
-        $(pub(crate) const $id: Subject<$key, $value> = Subject::new($name, Gate::$gate, Secrecy::$secrecy);)*
+    ($($id:ident: <$key:ty, $value:ty> = $name:literal, $secrecy:ident;)*) => {
+        $(pub(crate) const $id: Subject<$key, $value> = Subject::new($name, Secrecy::$secrecy);)*
         const ALL: &[Row] = &[$($id.row),*];
     };
 }
 
 subjects! {
-    ACCESS_KEYS: <String, String> = "access-key", Annotations, Secret;
-    BACKUPS: <Uuid, BackupSeries> = "backup", Annotations, Plain;
-    CLUSTER_SETTINGS: <String, String> = "cluster-settings", ClusterSettings, Plain;
-    COPIED_KEYS: <String, Uuid> = "copied-access-key", Annotations, Plain;
-    DEAD_LETTER_OWNER: <String, String> = "dead-letter-owner", Annotations, Plain;
-    HISTORY: <String, ClusterOrigin> = "history", Annotations, Plain;
-    LOG_STARTS: <(Uuid, i32), LogStart> = "log-start", LogStarts, Plain;
-    MIRROR_ACLS: <Acl, String> = "mirror-acls", Annotations, Plain;
-    MIRROR_GAPS: <(Uuid, i32), Gaps> = "mirror-gaps", Annotations, Plain;
-    MIRROR_OWNER: <Uuid, String> = "mirror-owner", Annotations, Plain;
-    MIRROR_SETTINGS: <ConfigResource, String> = "mirror-settings", Annotations, Plain;
-    MOVE_TASKS: <Uuid, String> = "sqs-move-tasks", Annotations, Plain;
-    NODE_SETTINGS: <i32, FileSettings> = "node-settings", ClusterSettings, Plain;
-    ORIGINS: <(Uuid, i32), Origin> = "mirror-origin", MirrorReversal, Plain;
-    PROMOTED: <String, MirrorRecord> = "promoted-mirror", MirrorReversal, Plain;
-    RECEIPT_KEY: <String, String> = "sqs-receipt-key", Annotations, Secret;
-    REPLICA_MARKS: <(Uuid, i32), Marks> = "replica-marks", MajoritySyncs, Plain;
-    REWINDS: <(Uuid, i32), Rewind> = "mirror-rewind", MirrorReversal, Plain;
-    SCHEMA_IDS: <String, i32> = "schema-ids", MirrorReversal, Plain;
-    TIERED_STORE: <String, String> = "tiered-store", Annotations, Plain;
-    UNDELETE_GRACE: <Uuid, i64> = "undelete-grace", Annotations, Plain;
+    ACCESS_KEYS: <String, String> = "access-key", Secret;
+    BACKUPS: <Uuid, BackupSeries> = "backup", Plain;
+    CLUSTER_SETTINGS: <String, String> = "cluster-settings", Plain;
+    COPIED_KEYS: <String, Uuid> = "copied-access-key", Plain;
+    DEAD_LETTER_OWNER: <String, String> = "dead-letter-owner", Plain;
+    HISTORY: <String, ClusterOrigin> = "history", Plain;
+    LOG_STARTS: <(Uuid, i32), LogStart> = "log-start", Plain;
+    MIRROR_ACLS: <Acl, String> = "mirror-acls", Plain;
+    MIRROR_GAPS: <(Uuid, i32), Gaps> = "mirror-gaps", Plain;
+    MIRROR_OWNER: <Uuid, String> = "mirror-owner", Plain;
+    MIRROR_SETTINGS: <ConfigResource, String> = "mirror-settings", Plain;
+    MOVE_TASKS: <Uuid, String> = "sqs-move-tasks", Plain;
+    NODE_SETTINGS: <i32, FileSettings> = "node-settings", Plain;
+    ORIGINS: <(Uuid, i32), Origin> = "mirror-origin", Plain;
+    PROMOTED: <String, MirrorRecord> = "promoted-mirror", Plain;
+    RECEIPT_KEY: <String, String> = "sqs-receipt-key", Secret;
+    REPLICA_MARKS: <(Uuid, i32), Marks> = "replica-marks", Plain;
+    REWINDS: <(Uuid, i32), Rewind> = "mirror-rewind", Plain;
+    SCHEMA_IDS: <String, i32> = "schema-ids", Plain;
+    TIERED_STORE: <String, String> = "tiered-store", Plain;
+    UNDELETE_GRACE: <Uuid, i64> = "undelete-grace", Plain;
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -63,7 +62,6 @@ enum Secrecy {
 #[derive(Clone, Copy)]
 pub(crate) struct Row {
     pub(crate) name: &'static str,
-    pub(crate) gate: Gate,
     secrecy: Secrecy,
     can_read: fn(&str, &str) -> bool,
 }
@@ -95,9 +93,9 @@ pub(crate) struct Subject<K, V> {
 }
 
 impl<K: Stored, V: Stored> Subject<K, V> {
-    const fn new(name: &'static str, gate: Gate, secrecy: Secrecy) -> Self {
+    const fn new(name: &'static str, secrecy: Secrecy) -> Self {
         let can_read = |key: &str, value: &str| K::decode(key).is_some() && V::decode(value).is_some();
-        Self { row: Row { name, gate, secrecy, can_read }, mirror_id: None, types: PhantomData }
+        Self { row: Row { name, secrecy, can_read }, mirror_id: None, types: PhantomData }
     }
 
     /// Returns one mirror's subject of this kind, which is stored as `NAME/MIRROR_ID`.
@@ -107,11 +105,6 @@ impl<K: Stored, V: Stored> Subject<K, V> {
 
     pub(crate) fn name(&self) -> String {
         self.mirror_id.map_or_else(|| self.row.name.to_owned(), |id| format!("{}/{id}", self.row.name))
-    }
-
-    /// Whether the format level allows writing it.
-    pub(crate) fn is_allowed(&self, image: &MetadataImage) -> bool {
-        image.features.allows(self.row.gate)
     }
 
     pub(crate) fn is_empty(&self, image: &MetadataImage) -> bool {

@@ -17,9 +17,10 @@ use crate::{
 };
 
 /// Why a leadership is handed over.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum HandoverCause {
     /// A stop, maintenance or a reassignment. Any in-sync replica may take over.
+    #[default]
     Departure,
     /// An operator has asked for the preferred replica.
     OperatorElection,
@@ -61,8 +62,7 @@ impl IncompleteDrain {
     }
 }
 
-/// A request with the reports of the drains before it. Its JSON extends that of the request, so nodes of release 0.7
-/// send and accept it too.
+/// A request with the reports of the drains before it. Its JSON extends that of the request.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct AfterDrain<R> {
     #[serde(flatten)]

@@ -28,7 +28,7 @@ pub(super) fn on_config_changes(
         _ => false,
     };
     let mut records = Vec::new();
-    if !REPLICA_MARKS.is_allowed(before) || !changes.iter().any(sets_durability) {
+    if !changes.iter().any(sets_durability) {
         return records;
     }
     let mut after = before.clone();

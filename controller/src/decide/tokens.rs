@@ -4,11 +4,8 @@ use bytestring::ByteString;
 use serde::{Deserialize, Serialize};
 
 use super::{Command, Context, Decision};
-use crate::format::Gate;
 use crate::record::{DelegationTokenRecord, MetadataRecord, RemoveDelegationTokenRecord};
 
-/// The format level that adds delegation tokens.
-pub const TOKEN_FORMAT_LEVEL: i16 = Gate::DelegationTokens.level();
 /// Maximum tokens in a cluster.
 const MAX_TOKENS: usize = 50_000;
 /// Maximum tokens that one principal has requested. Creating a token needs no ACL.

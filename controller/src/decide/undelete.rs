@@ -13,13 +13,10 @@ use serde::{Deserialize, Serialize};
 use super::subjects::UNDELETE_GRACE;
 use super::topics::{CreateTopicError, DeleteTopics, DeleteTopicsResponse, NewTopic, check_name};
 use super::{Command, Context, Decision};
-use crate::format::Gate;
 use crate::image::{MetadataImage, TopicImage};
 use crate::record::{MetadataRecord, RemoveTopicRecord, TopicDeletionRecord};
 use crate::topic_name;
 
-/// The format level from which on topics can be recoverable.
-pub const FORMAT_LEVEL: i16 = Gate::Undelete.level();
 /// Former names that a topic keeps.
 const MAX_FORMER_NAMES: usize = 8;
 /// The coordinators' topics, which brokers recreate at once.
@@ -151,8 +148,7 @@ impl UndeleteTopic {
     }
 }
 
-/// Undeletes a topic and suspends its `retention.ms`, so that the operator has time to raise it. Needs
-/// format level 3.
+/// Undeletes a topic and suspends its `retention.ms`, so that the operator has time to raise it.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct UndeleteWithGrace {
     /// The undelete.
@@ -170,7 +166,7 @@ impl Command for UndeleteWithGrace {
         let image = cx.image;
         let topic_id = self.undelete.deletion.topic_id;
         let mut decision = self.undelete.decide(cx);
-        if !decision.records.is_empty() && UNDELETE_GRACE.is_allowed(image) {
+        if !decision.records.is_empty() {
             let is_over = |id| grace_end(image, id) <= self.now_ms || image.topics.any_by_id(&id).is_none();
             decision.records.extend(UNDELETE_GRACE.remove_if(image, is_over));
             decision.records.push(UNDELETE_GRACE.set(&topic_id, Some(&self.now_ms.saturating_add(self.grace_ms))));
@@ -179,14 +175,16 @@ impl Command for UndeleteWithGrace {
     }
 }
 
-/// Returns whether an undeleted topic still ignores `retention.ms`. Below format level 3 the metadata lacks the
-/// time of the undelete, so that lasts until the topic would have been purged.
+/// Returns whether an undeleted topic still ignores `retention.ms`.
 pub fn is_in_grace(image: &MetadataImage, topic_id: Uuid, now_ms: i64) -> bool {
-    let Some(deletion) = image.topics.deletions().get(topic_id) else { return false };
-    if !UNDELETE_GRACE.is_allowed(image) {
-        return now_ms < deletion.expires_ms;
-    }
-    now_ms < grace_end(image, topic_id)
+    image.topics.deletions().get(topic_id).is_some() && now_ms < grace_end(image, topic_id)
+}
+
+/// Returns the grace periods of the topics that were undeleted below format level 3. That level did not store them:
+/// each lasted until its topic would have been purged.
+pub(crate) fn implied_grace(image: &MetadataImage) -> Vec<MetadataRecord> {
+    let deletions = image.topics.iter().filter_map(|topic| image.topics.deletions().get(topic.id));
+    deletions.map(|deletion| UNDELETE_GRACE.set(&deletion.topic_id, Some(&deletion.expires_ms))).collect()
 }
 
 /// An unreadable grace period does not end.

@@ -21,8 +21,7 @@ use super::{
     forks::Superseded,
     format::DescribeFormat,
     identity::Identify,
-    reports::{DescribeUsage, ExtendedReport},
-    settings::DescribeSettings,
+    reports::{BrokerReport, DescribeUsage},
     voters::{AddVoter, ForgetNode, RemoveVoter},
 };
 use crate::{
@@ -51,7 +50,7 @@ use crate::{
         syncs::ConfirmSyncs,
         tokens::{AlterToken, CreateToken, RemoveExpiredTokens},
         topics::{CreateTopics, DeleteTopics},
-        undelete::{HideTopics, PurgeTopics, UndeleteTopic, UndeleteWithGrace},
+        undelete::{HideTopics, PurgeTopics, UndeleteWithGrace},
     },
     liveness::{BrokerHeartbeat, HeartbeatOutcome},
     raft::{
@@ -78,7 +77,7 @@ pub(crate) struct Announce {
     /// Whether the node may regain a vote that it lost with its disk.
     #[serde(default)]
     pub(crate) is_controller: bool,
-    /// See [`Identify`]. Absent up to release 0.6.
+    /// See [`Identify`]. A node of release 0.6 has none, and may announce itself before a migration.
     #[serde(default)]
     pub(crate) process_id: Option<Uuid>,
 }
@@ -175,7 +174,7 @@ macro_rules! calls {
 
             fn answer(self, controller: &Controller) -> impl Future<Output = Result<Self::Answer, SubmitError>> + Send {
                 // Boxed, so that it compiles here and not in each crate that submits the command.
-                controller.submit_once_formed(self).boxed()
+                controller.submit_here(self).boxed()
             }
         })*
 
@@ -203,7 +202,7 @@ macro_rules! calls {
 }
 
 calls! {
-    HideTopics, PurgeTopics, UndeleteTopic, UndeleteWithGrace,
+    HideTopics, PurgeTopics, UndeleteWithGrace,
     ChangeRemoteLog, RecordLogStarts, RemoveRemoteLogs, SwapStoreAnnotation,
     AlterToken, CreateToken, RemoveExpiredTokens, RecordBackup,
     ConfigureWithOwner, SetMirrorOwner, SwapSqsValue,
@@ -211,9 +210,9 @@ calls! {
     AllocateProducerIds, AssignDirectories, ChangeBroker, CreateAcls,
     DeleteAcls, DeleteTopics, ElectLongest, ReportLosses, UnregisterBroker;
     AlterConfigs, IncrementalAlterConfigs, CompareClock, CreatePartitions, CreateTopics, DescribeUsage, ReadSnapshot,
-    AlterPartitionReassignments, BeginHandover, ConfirmSyncs, ElectLeaders, ExtendedReport,
+    AlterPartitionReassignments, BeginHandover, ConfirmSyncs, ElectLeaders, BrokerReport,
     AddVoter, Announce, Describe, DescribeFormat, ForgetNode, LogDiverged, ProbeLog,
-    DescribeSettings, Identify, ReportSettings,
+    Identify, ReportSettings,
     BeaconCall, ConfirmLoss, RegisterBroker, RemoveVoter, RequestStop, Superseded, UpdateFeatures, WantHeartbeat
 }
 
@@ -238,14 +237,6 @@ enum SendOutcome {
 }
 
 impl Controller {
-    /// Like [`Controller::submit_here`], once the first leader of a new quorum has set the cluster id.
-    pub(super) async fn submit_once_formed<C: Command>(&self, command: C) -> Result<C::Response, SubmitError> {
-        if self.image().cluster_id.is_empty() {
-            return Err(self.not_leader());
-        }
-        self.submit_here(command).await
-    }
-
     /// Handles a call locally or forwards it to the leader.
     pub(crate) async fn call<C: LeaderRequest>(&self, call: C) -> Result<C::Answer, SubmitError> {
         let mut body = None;

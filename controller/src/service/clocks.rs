@@ -7,27 +7,20 @@ use serde::{Deserialize, Serialize};
 use super::{Controller, SubmitError, calls::LeaderRequest};
 use crate::clocks::{Comparison, Readings};
 
-/// A node's wall time. The active controller of release 0.2 or older responds with [`SubmitError::Defect`].
+/// A node's wall time.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct CompareClock {
     node_id: i32,
     wall_ms: i64,
     max_skew_ms: u64,
-    /// Whether the node knows [`Comparison::SplitAfter`].
-    #[serde(default)]
+    /// Release 0.8 responds with the time of [`Comparison::Split`] only if this is set.
     wants_earliest: bool,
 }
 
 impl CompareClock {
     /// Clocks agree if they are at most `max_skew_ms` from the median.
     pub fn new(node_id: i32, wall_ms: i64, max_skew_ms: u64) -> Self {
-        Self { node_id, wall_ms, max_skew_ms, wants_earliest: false }
-    }
-
-    /// Asks for [`Comparison::SplitAfter`] in place of [`Comparison::Split`].
-    #[must_use]
-    pub fn with_earliest(self) -> Self {
-        Self { wants_earliest: true, ..self }
+        Self { node_id, wall_ms, max_skew_ms, wants_earliest: true }
     }
 }
 
@@ -51,10 +44,6 @@ impl LeaderRequest for CompareClock {
         clocks.take_if(|(of_term, _)| *of_term != term);
         let (_, readings) = clocks.get_or_insert_with(|| (term, Readings::default()));
         readings.record(self.node_id, self.wall_ms, now_ms);
-        let earliest_ms = readings.earliest_ms(now_ms).filter(|_| self.wants_earliest);
-        Ok(match (readings.compare(&members, self.max_skew_ms, now_ms), earliest_ms) {
-            (Comparison::Split { nodes }, Some(earliest_ms)) => Comparison::SplitAfter { nodes, earliest_ms },
-            (comparison, _) => comparison,
-        })
+        Ok(readings.compare(&members, self.max_skew_ms, now_ms))
     }
 }

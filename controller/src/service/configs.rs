@@ -32,7 +32,7 @@ impl LeaderRequest for AlterConfigs {
     type Answer = AlterConfigsResponse;
 
     async fn answer(self, controller: &Controller) -> Result<Self::Answer, SubmitError> {
-        controller.submit_once_formed(controller.with_quorum(self)).await
+        controller.submit_here(controller.with_quorum(self)).await
     }
 }
 
@@ -41,6 +41,6 @@ impl LeaderRequest for IncrementalAlterConfigs {
     type Answer = AlterConfigsResponse;
 
     async fn answer(self, controller: &Controller) -> Result<Self::Answer, SubmitError> {
-        controller.submit_once_formed(controller.with_quorum(self)).await
+        controller.submit_here(controller.with_quorum(self)).await
     }
 }

@@ -38,7 +38,7 @@ impl Controller {
     /// Submits a command that places replicas. An assignment by hand may name a full broker.
     async fn submit_placing<C: Command>(&self, command: C, is_automatic: bool) -> Result<C::Response, SubmitError> {
         let full = if is_automatic { self.running.reports.lock().full_brokers() } else { Vec::new() };
-        self.submit_once_formed(AvoidingFull { command, full }).await
+        self.submit_here(AvoidingFull { command, full }).await
     }
 }
 

@@ -24,7 +24,6 @@ use crate::{
         successors::{AfterDrain, HandoverCause, IncompleteDrain},
         syncs::ConfirmSyncs,
     },
-    format::Gate,
     image::MetadataImage,
     raft::guard::NodeClient,
     record::MetadataRecord,
@@ -62,29 +61,18 @@ pub struct DeposedLeader {
     pub leader_epoch: i32,
     /// The leader that the broker will follow, unless it loses its replica.
     pub successor: Option<i32>,
-    /// Absent in release 0.7.
+    /// Release 0.7 sends none. Without the drain, a direct upgrade from it would lose `acks=1` records.
     #[serde(default)]
-    pub cause: Option<HandoverCause>,
-}
-
-/// The response to [`BeginHandover`].
-#[derive(Debug, Serialize, Deserialize)]
-#[serde(untagged)]
-pub enum DrainResponse {
-    Reports(Vec<IncompleteDrain>),
-    /// From or to release 0.7: whether the drain has ended in time.
-    InTime(bool),
+    pub cause: HandoverCause,
 }
 
 impl LeaderRequest for BeginHandover {
     const NAME: &'static str = "BeginHandover";
-    type Answer = DrainResponse;
+    type Answer = Vec<IncompleteDrain>;
 
-    async fn answer(self, controller: &Controller) -> Result<DrainResponse, SubmitError> {
-        let Some(drain) = controller.running.handovers.listener.get() else { return Ok(DrainResponse::InTime(true)) };
-        let takes_reports = self.0.iter().all(|it| it.cause.is_some());
-        let reports = drain(self, DRAIN_TIMEOUT).await;
-        Ok(if takes_reports { DrainResponse::Reports(reports) } else { DrainResponse::InTime(reports.is_empty()) })
+    async fn answer(self, controller: &Controller) -> Result<Self::Answer, SubmitError> {
+        let Some(drain) = controller.running.handovers.listener.get() else { return Ok(Vec::new()) };
+        Ok(drain(self, DRAIN_TIMEOUT).await)
     }
 }
 
@@ -111,7 +99,7 @@ impl LeaderRequest for AfterDrain<AlterPartition> {
     type Answer = <Self as Command>::Response;
 
     fn answer(self, controller: &Controller) -> impl Future<Output = Result<Self::Answer, SubmitError>> + Send {
-        controller.submit_once_formed(self).boxed()
+        controller.submit_here(self).boxed()
     }
 }
 
@@ -161,11 +149,11 @@ impl<C: Command> Command for UnlessDeposing<C> {
                     partition: change.partition_id,
                     leader_epoch: before.leader_epoch,
                     successor: stays.then_some(change.leader),
-                    cause: Some(self.cause),
+                    cause: self.cause,
                 });
             }
         }
-        if deposed.is_empty() || !cx.image.features.allows(Gate::Handovers) {
+        if deposed.is_empty() {
             return Decision { records, response: Ok(response) };
         }
         Decision::unchanged(Err(deposed))
@@ -191,7 +179,7 @@ impl Controller {
         self.running.handovers.listener.get_or_init(|| listener);
     }
 
-    /// Like [`Controller::submit_once_formed`], after the leaders that the command deposes have drained.
+    /// Like [`Controller::submit_here`], after the leaders that the command deposes have drained.
     pub(super) fn submit_with_handover<C: Command>(
         &self,
         command: C,
@@ -219,7 +207,7 @@ impl Controller {
             let mut passed_over = PassedOver::new();
             let command = AfterDrain { request: command_without(&passed_over), drains: Vec::new() };
             let mut change = UnlessDeposing { command, cause, drained: BTreeSet::new(), may_repeat: false };
-            let mut deposed = match self.submit_once_formed(change.clone()).await? {
+            let mut deposed = match self.submit_here(change.clone()).await? {
                 Ok(response) => return Ok((response, passed_over)),
                 Err(deposed) => deposed,
             };
@@ -265,14 +253,10 @@ impl Controller {
         } else {
             None
         };
-        match response {
-            Some(DrainResponse::Reports(reports)) => Some(reports),
-            Some(DrainResponse::InTime(true)) => Some(Vec::new()),
-            Some(DrainResponse::InTime(false)) | None => {
-                tracing::info!(broker = leader, "a broker has not drained its leaderships in time");
-                None
-            }
+        if response.is_none() {
+            tracing::info!(broker = leader, "a broker has not drained its leaderships in time");
         }
+        response
     }
 }
 
@@ -303,7 +287,7 @@ mod tests {
             partition,
             leader_epoch: 4,
             successor: Some(2),
-            cause: None,
+            cause: HandoverCause::Departure,
         };
         let request = BeginHandover(Vec::from([0, 1, 2].map(deposed)));
         let reports = [report(0, false), report(1, true)];
@@ -314,19 +298,18 @@ mod tests {
     }
 
     #[test]
-    fn release_0_7_and_this_one_read_each_other() {
+    fn drains_extend_the_json_of_a_request() {
         let beat =
             BrokerHeartbeat { id: 1, epoch: 7, directories: Some(vec![Uuid::from_u128(9)]), ..Default::default() };
         let extended = to_value(AfterDrain { request: beat.clone(), drains: vec![report(0, false)] }).unwrap();
         assert_eq!(from_value::<BrokerHeartbeat>(extended.clone()).unwrap(), beat);
         assert_eq!(from_value::<AfterDrain<BrokerHeartbeat>>(extended).unwrap().drains, [report(0, false)]);
         assert_eq!(from_value::<AfterDrain<BrokerHeartbeat>>(to_value(&beat).unwrap()).unwrap().request, beat);
+    }
 
+    #[test]
+    fn a_request_without_a_cause_still_drains() {
         let old = json!([{ "topic_id": Uuid::ZERO, "partition": 0, "leader_epoch": 4, "successor": 2 }]);
-        assert_eq!(from_value::<BeginHandover>(old).unwrap().0[0].cause, None);
-        assert_eq!(to_value(DrainResponse::InTime(true)).unwrap(), json!(true));
-        assert!(matches!(from_value(json!(false)).unwrap(), DrainResponse::InTime(false)));
-        let reports = to_value(DrainResponse::Reports(vec![report(0, true)])).unwrap();
-        assert!(matches!(from_value(reports).unwrap(), DrainResponse::Reports(it) if it == [report(0, true)]));
+        assert_eq!(from_value::<BeginHandover>(old).unwrap().0[0].cause, HandoverCause::Departure);
     }
 }

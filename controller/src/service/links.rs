@@ -13,7 +13,6 @@ use tokio::time::Instant;
 use super::{Controller, sessions::Fencing};
 use crate::{
     decide::{TopicDefaults, unreachable::ReplaceLeader},
-    format::Gate,
     image::MetadataImage,
     links::{Links, LocalState, NodeFault, Report, Verdict, unfit::UnfitNodes},
     planted::Planted,
@@ -123,9 +122,7 @@ impl Controller {
     /// Returns this node's report to another, or `None` before the first tick.
     pub(super) fn report_for(&self, receiver: i32) -> Option<Report> {
         let mut report = self.running.links.report.lock().clone()?;
-        if self.image().features.allows(Gate::CutLinks) {
-            report.cut_off = self.running.links.links.lock().cut_off_from(receiver).collect();
-        }
+        report.cut_off = self.running.links.links.lock().cut_off_from(receiver).collect();
         report.verdict = report.verdict.filter(|_| self.running.is_leader()).map(|verdict| {
             let image = self.image();
             let is_fenced = image.brokers.get(receiver).is_some_and(|broker| broker.fenced);

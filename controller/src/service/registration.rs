@@ -21,7 +21,7 @@ impl LeaderRequest for RegisterBroker {
 impl Controller {
     async fn register(&self, command: RegisterBroker) -> Result<<RegisterBroker as Command>::Response, SubmitError> {
         if !self.running.monitors_sessions {
-            return self.submit_once_formed(command).await;
+            return self.submit_here(command).await;
         }
         loop {
             // The image of a new leader may lack the last ISR changes.
@@ -48,6 +48,6 @@ impl Controller {
             }
             tokio::time::sleep(PROBE_INTERVAL).await;
         }
-        self.submit_once_formed(command).await
+        self.submit_here(command).await
     }
 }

@@ -18,8 +18,11 @@ pub struct BrokerReport {
     pub id: i32,
     /// Free disk space in bytes.
     pub free_bytes: u64,
-    /// The index and size in bytes of each partition, by topic. Small ones may be omitted.
+    /// The index and size in bytes of each replica that is in sync, by topic. Small ones may be omitted.
     pub partitions: Vec<(Uuid, Vec<(i32, u64)>)>,
+    pub profile: BrokerProfile,
+    /// The size of the replicas that are not in sync.
+    pub catching_up_bytes: u64,
 }
 
 /// Asks the active controller for the brokers' free space and for the sizes of partitions, given by topic id and index.
@@ -52,20 +55,8 @@ impl LeaderRequest for DescribeUsage {
     }
 }
 
-/// A [`BrokerReport`] with further fields, which controllers up to release 0.6 ignore and brokers omit.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct ExtendedReport {
-    /// With a profile, it lists every replica that is in sync. Without, it lists only the leaders.
-    #[serde(flatten)]
-    pub report: BrokerReport,
-    pub profile: Option<BrokerProfile>,
-    /// The size of the replicas that are not in sync.
-    #[serde(default)]
-    pub catching_up_bytes: u64,
-}
-
-impl LeaderRequest for ExtendedReport {
-    const NAME: &'static str = BrokerReport::NAME;
+impl LeaderRequest for BrokerReport {
+    const NAME: &'static str = "BrokerReport";
     type Answer = ();
 
     async fn answer(self, controller: &Controller) -> Result<(), SubmitError> {
@@ -77,15 +68,6 @@ impl LeaderRequest for ExtendedReport {
     }
 }
 
-impl LeaderRequest for BrokerReport {
-    const NAME: &'static str = "BrokerReport";
-    type Answer = ();
-
-    async fn answer(self, controller: &Controller) -> Result<(), SubmitError> {
-        ExtendedReport { report: self, ..ExtendedReport::default() }.answer(controller).await
-    }
-}
-
 #[derive(Debug)]
 struct Received {
     /// The broker's epoch on arrival. Its next process may have another disk or config.
@@ -94,7 +76,7 @@ struct Received {
     sizes: BTreeMap<(Uuid, i32), u64>,
     /// The sizes of the replicas that have left since the previous report. Their new brokers may not have reported yet.
     moved_sizes: BTreeMap<(Uuid, i32), u64>,
-    profile: Option<BrokerProfile>,
+    profile: BrokerProfile,
     catching_up_bytes: u64,
 }
 
@@ -107,7 +89,7 @@ impl Reports {
         self.0.iter().filter(|(_, report)| report.free_bytes == 0).map(|(id, _)| *id).collect()
     }
 
-    fn record(&mut self, ExtendedReport { report, profile, catching_up_bytes }: ExtendedReport, image: &MetadataImage) {
+    fn record(&mut self, report: BrokerReport, image: &MetadataImage) {
         let sizes = report
             .partitions
             .into_iter()
@@ -123,8 +105,8 @@ impl Reports {
             free_bytes: report.free_bytes,
             sizes: sizes.collect(),
             moved_sizes,
-            profile,
-            catching_up_bytes,
+            profile: report.profile,
+            catching_up_bytes: report.catching_up_bytes,
         };
         self.0.insert(report.id, received);
     }
@@ -144,8 +126,8 @@ impl Reports {
         for topic in image.topics.all() {
             for (index, partition) in (0..).zip(&topic.partitions) {
                 let is_missing = |id: &&i32| match self.0.get(*id) {
-                    Some(Received { profile: Some(_), sizes, .. }) => !sizes.contains_key(&(topic.id, index)),
-                    _ => partition.adding_replicas.contains(id),
+                    Some(report) => !report.sizes.contains_key(&(topic.id, index)),
+                    None => partition.adding_replicas.contains(id),
                 };
                 let size = self.size(image, topic.id, index);
                 for id in partition.replicas.iter().filter(is_missing) {
@@ -155,8 +137,7 @@ impl Reports {
         }
         let profile = |broker: &BrokerImage| {
             let report = self.0.get(&broker.id).filter(|report| report.epoch == Some(broker.epoch))?;
-            let older = || BrokerProfile { usable_bytes: Some(report.free_bytes), ..BrokerProfile::default() };
-            let mut profile = report.profile.clone().unwrap_or_else(older);
+            let mut profile = report.profile.clone();
             profile.set_aside(missing_bytes.get(&broker.id).unwrap_or(&0).saturating_sub(report.catching_up_bytes));
             Some(profile)
         };
@@ -193,10 +174,12 @@ mod tests {
         replay(image, &broker.into()).unwrap();
     }
 
-    fn report(id: i32, sizes: &[(i32, u64)], usable_bytes: u64, catching_up_bytes: u64) -> ExtendedReport {
-        ExtendedReport {
-            report: BrokerReport { id, free_bytes: u64::MAX, partitions: vec![(TOPIC, sizes.to_vec())] },
-            profile: Some(BrokerProfile { usable_bytes: Some(usable_bytes), ..BrokerProfile::default() }),
+    fn report(id: i32, sizes: &[(i32, u64)], usable_bytes: u64, catching_up_bytes: u64) -> BrokerReport {
+        BrokerReport {
+            id,
+            free_bytes: u64::MAX,
+            partitions: vec![(TOPIC, sizes.to_vec())],
+            profile: BrokerProfile { usable_bytes: Some(usable_bytes), ..BrokerProfile::default() },
             catching_up_bytes,
         }
     }
@@ -225,15 +208,5 @@ mod tests {
         assert_eq!(reports.profiles(&image)[&2].usable_bytes, Some(900));
         register(&mut image, 2, 3);
         assert!(!reports.profiles(&image).contains_key(&2), "the report is from an earlier process");
-    }
-
-    #[test]
-    fn the_balancers_of_both_releases_read_both_reports() {
-        let new = report(1, &[(0, 100)], 5, 7);
-        let json = serde_json::to_vec(&new).unwrap();
-        assert_eq!(serde_json::from_slice::<BrokerReport>(&json).unwrap(), new.report);
-        assert_eq!(serde_json::from_slice::<ExtendedReport>(&json).unwrap().profile, new.profile);
-        let old: ExtendedReport = serde_json::from_slice(&serde_json::to_vec(&new.report).unwrap()).unwrap();
-        assert_eq!((old.report, old.profile), (new.report, None));
     }
 }

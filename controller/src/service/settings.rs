@@ -1,22 +1,12 @@
-//! The calls with which nodes share their static settings; see [`crate::decide::settings`].
+//! The call with which nodes share their static settings; see [`crate::decide::settings`].
 
-use std::{collections::BTreeMap, time::Duration};
+use futures_util::future::BoxFuture;
 
-use futures_util::future::{BoxFuture, join_all};
-use serde::{Deserialize, Serialize};
-
-use super::{Controller, QuorumNode, SubmitError, calls::LeaderRequest};
-use crate::{
-    decide::{
-        Command, Context, Decision,
-        settings::{FileSettings, Quorum, ReportSettings, reported},
-    },
-    format::Gate,
-    raft::guard::NodeClient,
+use super::{Controller, SubmitError, calls::LeaderRequest};
+use crate::decide::{
+    Command, Context, Decision,
+    settings::{FileSettings, Quorum, ReportSettings},
 };
-
-/// How long a voter may take to describe its settings.
-const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Clone)]
 struct ReportInQuorum {
@@ -39,20 +29,7 @@ impl LeaderRequest for ReportSettings {
     type Answer = ();
 
     async fn answer(self, controller: &Controller) -> Result<(), SubmitError> {
-        controller.submit_once_formed(ReportInQuorum { report: self, quorum: controller.quorum_ids() }).await
-    }
-}
-
-/// Requests a node's settings. Every node responds for itself, leader or not.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct DescribeSettings;
-
-impl LeaderRequest for DescribeSettings {
-    const NAME: &'static str = "DescribeSettings";
-    type Answer = Option<FileSettings>;
-
-    async fn answer(self, controller: &Controller) -> Result<Self::Answer, SubmitError> {
-        Ok(controller.running.file_settings.get().cloned())
+        controller.submit_here(ReportInQuorum { report: self, quorum: controller.quorum_ids() }).await
     }
 }
 
@@ -61,35 +38,12 @@ impl Controller {
     /// controller has judged its replicas by the durability with which they were written.
     pub fn report_settings(&self, node_id: i32, file: FileSettings) -> BoxFuture<'_, Result<(), SubmitError>> {
         Box::pin(async move {
-            self.running.file_settings.get_or_init(|| file.clone());
             let report = ReportSettings { node_id, file };
             if report.records(&self.image(), &self.quorum_ids()).is_empty() {
                 return Ok(());
             }
             self.call(report).await
         })
-    }
-
-    /// Returns the settings of all nodes or, below format level 5, of the dedicated controllers that respond.
-    pub fn describe_settings(&self) -> BoxFuture<'_, BTreeMap<i32, FileSettings>> {
-        Box::pin(async move {
-            let image = self.image();
-            let mut files = reported(&image);
-            if !image.features.allows(Gate::ClusterSettings) {
-                let dedicated = self.status().voters.into_iter().filter(|(id, _)| image.brokers.get(*id).is_none());
-                let requests: Vec<_> = dedicated.map(|(id, node)| self.settings_of(id, node)).collect();
-                files.extend(join_all(requests).await.into_iter().flatten());
-            }
-            files
-        })
-    }
-
-    async fn settings_of(&self, id: i32, recorded: QuorumNode) -> Option<(i32, FileSettings)> {
-        let target = u64::try_from(id).ok()?;
-        let node = self.running.members.get(target).unwrap_or(recorded);
-        let client = NodeClient { transport: &*self.running.transport, target, node: &node, timeout: DESCRIBE_TIMEOUT };
-        let file: Option<FileSettings> = client.call(DescribeSettings::NAME, &DescribeSettings).await.ok()??;
-        Some((id, file?))
     }
 
     fn quorum_ids(&self) -> Quorum {

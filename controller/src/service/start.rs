@@ -134,8 +134,8 @@ async fn open_and_run(
         reports: Mutex::default(),
         own_moves: Default::default(),
         clocks: Default::default(),
-        file_settings: Default::default(),
         handovers: Default::default(),
+        migration: super::migration::Migration::new(config.lost_voters.clone()),
         membership_lock: tokio::sync::Mutex::default(),
         local,
         directory_id: config.directory_id,
@@ -196,6 +196,7 @@ fn raft_error(error: impl std::fmt::Display) -> StartError {
 /// Spawns the tasks that repair storage, announce this node and, while it leads, monitor and balance brokers.
 fn spawn_quorum_tasks(controller: &Controller, config: &ClusterConfig) {
     spawn_until_stopped(controller, controller.clone().repair_on_request());
+    spawn_until_stopped(controller, controller.clone().migrate(config.session_timeout));
     if !controller.limits().may_lead() {
         spawn_until_stopped(controller, controller.clone().restore());
     }
@@ -209,9 +210,18 @@ fn spawn_quorum_tasks(controller: &Controller, config: &ClusterConfig) {
         tokio::spawn(controller.clone().send_leader_heartbeats(config.timing.heartbeat));
         tokio::spawn(controller.clone().suppress_elections_of_replaced_disk());
         tokio::spawn(controller.clone().complete_interrupted_changes());
-        tokio::spawn(controller.clone().monitor_sessions());
-        tokio::spawn(controller.clone().run_balancer(config.balance.clone()));
+        spawn_once_migrated(controller, controller.clone().monitor_sessions());
+        spawn_once_migrated(controller, controller.clone().run_balancer(config.balance.clone()));
     }
+}
+
+/// Spawns a task that changes the metadata, and ends by itself when the controller stops.
+fn spawn_once_migrated(controller: &Controller, task: impl Future<Output = ()> + Send + 'static) {
+    let waiting = controller.clone();
+    spawn_until_stopped(controller, async move {
+        waiting.until_migrated().await;
+        tokio::spawn(task);
+    });
 }
 
 pub(super) fn spawn_until_stopped(controller: &Controller, task: impl Future<Output = ()> + Send + 'static) {
@@ -365,10 +375,10 @@ async fn form(
             raft.trigger().elect(false).await.map_err(raft_error)?;
         }
         wait_until_leader(raft).await?;
-        let formed = controller.form_cluster(form).await;
+        let formed = controller.form_cluster(form, config.first_format_level).await;
         formed.map_err(|error| StartError::Raft(error.to_string()))??;
     } else if config.voters.contains_key(&config.node_id) {
-        tokio::spawn(form_when_leading(controller.clone(), form));
+        tokio::spawn(form_when_leading(controller.clone(), form, config.first_format_level));
     }
     Ok(())
 }
@@ -415,7 +425,7 @@ async fn wait_until_leader(raft: &MetadataQuorum) -> Result<(), StartError> {
 }
 
 /// Sets the cluster id if this node is the first leader of a multi-node quorum. Returns once the cluster has an id.
-async fn form_when_leading(controller: Controller, form: FormCluster) {
+async fn form_when_leading(controller: Controller, form: FormCluster, max_level: i16) {
     let mut images = controller.watch();
     let mut metrics = controller.running.raft.metrics();
     let mut stop = controller.running.stop.subscribe();
@@ -425,7 +435,7 @@ async fn form_when_leading(controller: Controller, form: FormCluster) {
         }
         let is_leader = metrics.borrow_watched().state.is_leader();
         if is_leader {
-            match controller.form_cluster(form.clone()).await {
+            match controller.form_cluster(form.clone(), max_level).await {
                 Ok(Err(wrong)) => {
                     return tracing::error!(error = %wrong, "cluster id mismatch; check this node's cluster.id");
                 }

@@ -7,7 +7,6 @@ pub(crate) mod encrypt;
 use bytes::Bytes;
 use goatq_auth::access_keys::AccessKey;
 use goatq_controller::decide::sqs::{SwapError, SwapSqsValue};
-use goatq_controller::format::Gate;
 use goatq_controller::image::AclOperation;
 use goatq_net::{CloseReason, Outcome};
 use goatq_protocol::ErrorCode;
@@ -35,9 +34,6 @@ pub(super) async fn handle(cx: RequestContext, body: Bytes) -> Outcome {
 async fn respond(cx: &RequestContext, request: AccessKeysRequest) -> Result<AccessKeysResponse, WireError> {
     let right = if request.operation == LIST { AclOperation::Describe } else { AclOperation::Alter };
     cx.check_cluster(right).map_err(refusal)?;
-    if !cx.node.image().features.allows(Gate::Annotations) {
-        return Err(wire_error(SwapError::FormatLevel));
-    }
     let keys = match request.operation {
         LIST => AccessKey::all(&cx.node.image()).map(|(id, key)| describe(id, &key)).collect(),
         CREATE => return create(cx, &request.name, request.lifetime_ms).await,
@@ -76,9 +72,6 @@ async fn revoke(cx: &RequestContext, id: &str) -> Result<DescribedKey, WireError
 
 /// Revokes all keys of a user. The caller has checked the client's rights.
 pub(crate) async fn revoke_all(cx: &RequestContext, user: &str) -> Result<(), WireError> {
-    if !cx.node.image().features.allows(Gate::Annotations) {
-        return Ok(());
-    }
     catch_up(cx).await?;
     let image = cx.node.image();
     let principal = format!("User:{user}");

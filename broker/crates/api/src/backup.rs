@@ -11,7 +11,6 @@ use bytes::Bytes;
 use goatq_auth::access_keys::AccessKey;
 use goatq_config::internal_topic::InternalTopic;
 use goatq_controller::decide::backups::backup_series;
-use goatq_controller::format::Gate;
 use goatq_controller::image::AclOperation;
 use goatq_net::Outcome;
 use goatq_node::Node;
@@ -77,7 +76,7 @@ async fn respond(cx: &RequestContext, body: Bytes, records: &mut Bytes) -> Resul
             MirrorResponse::new(&Ok(describe(node, cx.connection.actor().principal)))
         }
         BackupCall::Series { applied_index } => {
-            MirrorResponse::new(&mirrors.wait_applied(applied_index).await.map(|()| series(node)))
+            MirrorResponse::new(&mirrors.wait_applied(applied_index).await.map(|()| Some(series(node))))
         }
         BackupCall::Record(record) => MirrorResponse::new(&Ok(node.submit(record).await?)),
         BackupCall::PreviewAccess(settings) => {
@@ -151,10 +150,8 @@ fn describe(node: &Node, caller: &str) -> ClusterDescription {
     }
 }
 
-fn series(node: &Node) -> Option<BTreeMap<Uuid, i64>> {
-    let image = node.image();
-    let announced = backup_series(&image).map(|(id, series)| (id, series.announced_ms));
-    image.features.allows(Gate::Annotations).then(|| announced.collect())
+fn series(node: &Node) -> BTreeMap<Uuid, i64> {
+    backup_series(&node.image()).map(|(id, series)| (id, series.announced_ms)).collect()
 }
 
 async fn settle(node: &Node, time_ms: i64) -> Result<Settled, MirrorError> {

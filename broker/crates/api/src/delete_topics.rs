@@ -9,7 +9,6 @@ use std::collections::BTreeSet;
 use goatq_config::schemas;
 use goatq_controller::decide::topics::{DeleteTopicError, DeleteTopics, TopicReference};
 use goatq_controller::decide::undelete::HideTopics;
-use goatq_controller::format::Gate;
 use goatq_controller::image::AclOperation;
 use goatq_protocol::message::delete_topics::{DeletableTopicResult, DeleteTopicsRequest, DeleteTopicsResponse};
 use goatq_protocol::{ApiKey, ErrorCode};
@@ -19,9 +18,6 @@ use super::common::distinct::duplicates;
 use super::common::mutation_quota::MutationQuota;
 use super::common::partition_error::is_internal;
 use super::common::submit::{WireError, refusal, submit};
-
-const NOT_RECOVERABLE: &str = "deleted.topic.retention.ms is set, but topics are recoverable only from format level 2. \
-                               Run `goatq cluster upgrade`, or set it to 0 to delete topics for good.";
 
 const INTERNAL: &str = "This internal topic holds the only copy of the coordinators' state, such as group offsets. Delete \
                         groups or abort transactions instead.";
@@ -66,10 +62,8 @@ pub(crate) async fn handle(cx: &RequestContext, request: DeleteTopicsRequest) ->
     let retention_ms = cx.node.config.deleted_topic_retention_ms();
     let submitted = if retention_ms == 0 {
         submit(cx, delete, request.timeout_ms).await
-    } else if cx.node.image().features.allows(Gate::Undelete) {
-        submit(cx, HideTopics { delete, now_ms: cx.node.clock.wall_ms(), retention_ms }, request.timeout_ms).await
     } else {
-        Err((ErrorCode::PolicyViolation, NOT_RECOVERABLE.into()))
+        submit(cx, HideTopics { delete, now_ms: cx.node.clock.wall_ms(), retention_ms }, request.timeout_ms).await
     };
     match submitted {
         Ok(response) => responses

@@ -14,7 +14,7 @@ use goatq_config::client_metrics;
 use goatq_config::describe::{self, Described};
 use goatq_config::key::{Key, Kind};
 use goatq_config::layers::Source;
-use goatq_controller::decide::settings::NODE_SETTINGS_KEY;
+use goatq_controller::decide::settings::{NODE_SETTINGS_KEY, reported};
 use goatq_controller::image::{AclOperation, ConfigKind, ConfigResource};
 use goatq_net::certificates::CERTIFICATE_EXPIRY;
 use goatq_protocol::ErrorCode;
@@ -211,8 +211,8 @@ fn wants_node_settings(resource: &DescribeConfigsResource) -> bool {
         && resource.configuration_keys.iter().flatten().any(|key| *key == NODE_SETTINGS_KEY)
 }
 
-async fn node_settings(cx: &RequestContext) -> DescribeConfigsResourceResult {
-    let files = cx.node.controller.describe_settings().await;
+fn node_settings(cx: &RequestContext) -> DescribeConfigsResourceResult {
+    let files = reported(&cx.node.controller.image());
     DescribeConfigsResourceResult {
         name: NODE_SETTINGS_KEY.into(),
         value: serde_json::to_string(&files).ok().map(ByteString::from),
@@ -291,7 +291,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: DescribeConfigsRequest)
     });
     let mut results: Vec<_> = results.collect();
     if let Some(result) = settings_index.and_then(|index| results.get_mut(index)) {
-        result.configs.push(node_settings(cx).await);
+        result.configs.push(node_settings(cx));
     }
     DescribeConfigsResponse { throttle_time_ms: 0, results }
 }

@@ -92,16 +92,10 @@ async fn submit_election(
         Election::Preferred => BTreeSet::new(),
         Election::Unclean => Box::pin(shorter_replicas(cx, &request)).await,
     };
-    if !shorter.is_empty() {
-        match submit(cx, ElectLongest { request: request.clone(), shorter }, timeout_ms).await {
-            // A controller of release 0.4 or older does not know the command.
-            Err((ErrorCode::UnknownServerError, error)) => {
-                tracing::warn!(%error, "the active controller cannot elect the longest log; electing the first live replica");
-            }
-            result => return result,
-        }
+    if shorter.is_empty() {
+        return submit(cx, request, timeout_ms).await;
     }
-    submit(cx, request, timeout_ms).await
+    submit(cx, ElectLongest { request, shorter }, timeout_ms).await
 }
 
 /// Returns the live replicas of leaderless partitions that have less than another, or do not say what they have.

@@ -71,9 +71,6 @@ async fn respond(cx: &RequestContext, body: Bytes) -> Result<MirrorResponse, Mir
             }
             MirrorResponse::new(&Ok(promotion))
         }
-        MirrorCall::Delete { name, topics } => {
-            MirrorResponse::new(&remove(cx, &Remove { name, topics, ..Remove::default() }).await.map(drop))
-        }
         MirrorCall::Remove(options) => MirrorResponse::new(&remove(cx, &options).await),
         MirrorCall::Export { kinds, known } => MirrorResponse::new(&export(cx, &kinds, &known)),
         MirrorCall::AcceptGaps { name, topics } => {
@@ -97,7 +94,6 @@ fn needed_right(call: &MirrorCall) -> AclOperation {
         MirrorCall::Create(_)
         | MirrorCall::Reverse(_)
         | MirrorCall::Promote(_)
-        | MirrorCall::Delete { .. }
         | MirrorCall::Remove(_)
         | MirrorCall::AcceptGaps { .. } => AclOperation::Alter,
         MirrorCall::Report { .. }

@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use goatq_config::queue::{GroupQueue, TopicQueue};
-use goatq_controller::format::Gate;
 use goatq_controller::image::AclOperation;
 use goatq_coordinator::share::state::ShareKey;
 use goatq_net::{CloseReason, Outcome};
@@ -41,13 +40,6 @@ async fn respond(cx: &RequestContext, request: QueueBacklogRequest) -> Result<Qu
     cx.require_on_topic(right, &topic, "This")?;
     let image = cx.node.image();
     let shares = &cx.node.shares;
-    if !image.features.allows(Gate::KeptJobs) {
-        let message = format!(
-            "This needs format level {level}; raise it with `goatq cluster upgrade`.",
-            level = Gate::KeptJobs.level()
-        );
-        return Err((ErrorCode::InvalidRequest, message.into()));
-    }
     let id = image.topics.id_of(&topic).ok_or_else(|| refusal(ErrorCode::UnknownTopicOrPartition))?;
     let (key, is_read_only) =
         (ShareKey { group, topic: id, partition: index }, image.topics.mirrors().is_read_only(id));

@@ -1,8 +1,7 @@
 //! QueueState, a private request: a partition leader loads a share partition together with
-//! its queue state, or writes that state. Needs format level 2.
+//! its queue state, or writes that state.
 
 use bytes::Bytes;
-use goatq_controller::format::Gate;
 use goatq_coordinator::share::error::ShareStateError;
 use goatq_coordinator::share::records::to_batch;
 use goatq_coordinator::share::shard::{ShareReply, ShareRequest};
@@ -27,10 +26,6 @@ pub(super) async fn handle(cx: RequestContext, body: Bytes) -> Outcome {
 }
 
 async fn process(cx: &RequestContext, request: QueueStateRequest) -> Result<QueueStateResponse, ShareStateError> {
-    if !cx.node.image().features.allows(Gate::Queues) {
-        // The sender has seen the level rise, and this node is about to.
-        return Err(ShareStateError::Loading);
-    }
     let QueueStateRequest { group_id, topic_id, partition, leader_epoch, create, change, peek } = request;
     let key = ShareKey { group: group_id, topic: topic_id, partition };
     let request = match change {

@@ -5,7 +5,6 @@
 use bytes::Bytes;
 use bytestring::ByteString;
 use goatq_cluster::tiering::TierError;
-use goatq_controller::format::Gate;
 use goatq_controller::image::AclOperation;
 use goatq_net::{CloseReason, Outcome};
 use goatq_protocol::ErrorCode;
@@ -39,13 +38,6 @@ fn sizes(cx: &RequestContext, topic: &ByteString) -> Result<TieredStoreResponse,
 
 async fn claim(cx: &RequestContext, force: bool) -> Result<TieredStoreResponse, WireError> {
     cx.check_cluster(AclOperation::Alter).map_err(refusal)?;
-    if !cx.node.image().features.allows(Gate::Annotations) {
-        let message = format!(
-            "A claim needs format level {level}. Run `goatq cluster upgrade`.",
-            level = Gate::Annotations.level()
-        );
-        return Err((ErrorCode::InvalidRequest, message.into()));
-    }
     let Some(claimed) = unless_stopped(cx, cx.node.tiering.take_over(force)).await else {
         return Err((ErrorCode::RequestTimedOut, format!("Node {} is stopping. Try again.", cx.node.id).into()));
     };

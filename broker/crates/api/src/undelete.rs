@@ -9,7 +9,6 @@ use goatq_controller::decide::topics::CreateTopicError;
 use goatq_controller::decide::undelete::{
     PurgeTopics, UndeleteError, UndeleteTopic, UndeleteWithGrace, offline_partitions,
 };
-use goatq_controller::format::Gate;
 use goatq_controller::image::AclOperation;
 use goatq_controller::record::TopicDeletionRecord;
 use goatq_net::{CloseReason, Outcome};
@@ -33,10 +32,8 @@ pub(super) async fn handle(cx: RequestContext, body: Bytes) -> Outcome {
 }
 
 async fn respond(cx: &RequestContext, request: UndeleteRequest) -> Result<Vec<DeletedTopic>, WireError> {
-    if cx.node.image().features.allows(Gate::Undelete) {
-        // The deletion may have gone through another broker a moment ago.
-        catch_up(cx).await?;
-    }
+    // The deletion may have gone through another broker a moment ago.
+    catch_up(cx).await?;
     match request.operation {
         LIST => return Ok(list(cx)),
         UNDELETE => undelete(cx, request).await?,
@@ -92,13 +89,9 @@ async fn undelete(cx: &RequestContext, request: UndeleteRequest) -> Result<(), W
         cx.require_on_topic(AclOperation::Read, deletion.name(), "An undelete under another name")?;
     }
     let command = UndeleteTopic { deletion: (&deletion).into(), name: name.clone(), force };
-    let result = if cx.node.image().features.allows(Gate::Annotations) {
-        let now_ms = cx.node.clock.wall_ms();
-        let grace_ms = cx.node.config.undelete_grace_ms();
-        submit(cx, UndeleteWithGrace { undelete: command, now_ms, grace_ms }, 0).await?
-    } else {
-        submit(cx, command, 0).await?
-    };
+    let now_ms = cx.node.clock.wall_ms();
+    let grace_ms = cx.node.config.undelete_grace_ms();
+    let result = submit(cx, UndeleteWithGrace { undelete: command, now_ms, grace_ms }, 0).await?;
     result.map_err(|error| wire_error(&error))?;
     cx.log_change("undeleted topic", name, format_args!("id={topic_id} deleted_as={} force={force}", deletion.name()));
     Ok(())

@@ -47,7 +47,7 @@ impl AccessKey {
 
     /// Returns the key as the metadata should store it.
     pub fn protected(self, id: &str, keyring: &Keyring, image: &MetadataImage) -> Result<Self, KeyringError> {
-        Ok(Self { secret: keyring.protect(image, &self.context(id), &self.secret)?, ..self })
+        Ok(Self { secret: keyring.protect(&self.context(id), &self.secret)?, ..self })
     }
 
     /// Returns the key with the secret that its user has.
@@ -77,7 +77,7 @@ impl AccessKey {
 
     /// Returns an exported key as this cluster should store it.
     pub fn import(id: &str, exported: &str, keyring: &Keyring, image: &MetadataImage) -> Result<Self, KeyringError> {
-        keyring.require(image)?;
+        keyring.require()?;
         let key = Self::parse(exported).filter(|key| is_encrypted(&key.secret));
         key.ok_or(KeyringError::MissingKey)?.protected(id, keyring, image)
     }

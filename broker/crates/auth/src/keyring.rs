@@ -9,7 +9,6 @@ use aws_lc_rs::aead::{AES_256_GCM, Aad, NONCE_LEN, Nonce, RandomizedNonceKey};
 use aws_lc_rs::digest::{SHA256, digest};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use goatq_controller::format::Gate;
 use goatq_controller::image::MetadataImage;
 
 /// The setting with the keys.
@@ -24,7 +23,7 @@ pub enum KeyringError {
     ShortKey,
     #[error("{KEYS} lacks the key that encrypted the secret; add it on every node")]
     MissingKey,
-    #[error("this needs {KEYS} on every node, and format level {level}", level = Gate::EncryptedSecrets.level())]
+    #[error("this needs {KEYS} on every node")]
     Off,
     #[error("the cryptographic library cannot encrypt")]
     Library,
@@ -58,20 +57,16 @@ impl Keyring {
     }
 
     /// Fails unless new secrets get encrypted.
-    pub fn require(&self, image: &MetadataImage) -> Result<(), KeyringError> {
-        if self.0.is_empty() || !image.features.allows(Gate::EncryptedSecrets) {
-            Err(KeyringError::Off)
-        } else {
-            Ok(())
-        }
+    pub fn require(&self) -> Result<(), KeyringError> {
+        if self.is_empty() { Err(KeyringError::Off) } else { Ok(()) }
     }
 
-    /// Returns what to store for a new or a stored secret: the secret under the first key, if the cluster encrypts.
-    pub fn protect(&self, image: &MetadataImage, context: &str, secret: &str) -> Result<String, KeyringError> {
-        match self.require(image) {
-            Ok(()) => self.encrypt(context, &self.reveal(context, secret)?),
-            Err(_) => Ok(secret.to_owned()),
+    /// Returns what to store for a new or a stored secret: the secret under the first key, if there is one.
+    pub fn protect(&self, context: &str, secret: &str) -> Result<String, KeyringError> {
+        if self.is_empty() {
+            return Ok(secret.to_owned());
         }
+        self.encrypt(context, &self.reveal(context, secret)?)
     }
 
     fn encrypt(&self, context: &str, secret: &str) -> Result<String, KeyringError> {

@@ -14,7 +14,7 @@ use goatq_controller::record::{MirrorRecord, SourceProperty};
 use goatq_protocol::ErrorCode;
 use goatq_rpc::mirror::{
     COPY_PROPERTY, Difference, MirrorCall, MirrorState, MirrorStatus, PIN_PROPERTY, PartitionStatus, Promote,
-    Promotion, RISK, Removal, Remove, Survey, UNKNOWN_CALL, is_secret,
+    Promotion, RISK, Removal, Remove, Survey, is_secret,
 };
 use goatq_security::Properties;
 use goatq_security::providers::Providers;
@@ -164,16 +164,7 @@ async fn delete(client: &ClientArgs, admin: &Admin, arguments: &DeleteArgs) -> a
         client.check_target()?;
     }
     let removal =
-        match admin.mirror(&MirrorCall::Remove(Remove { name: name.clone(), topics, keep_access, dry_run })).await {
-            Err(error) if !dry_run && UNKNOWN_CALL.starts_with(&error.message) => {
-                admin.mirror::<()>(&MirrorCall::Delete { name: name.clone(), topics }).await?;
-                Removal {
-                    kept: vec!["all ACLs, because the broker runs an earlier release".to_owned()],
-                    ..Removal::default()
-                }
-            }
-            removal => removal?,
-        };
+        admin.mirror(&MirrorCall::Remove(Remove { name: name.clone(), topics, keep_access, dry_run })).await?;
     let Removal { topics, changes, kept } = &removal;
     let json =
         serde_json::json!({ "deleted": name, "dry_run": dry_run, "topics": topics, "changes": changes, "kept": kept });

@@ -33,15 +33,10 @@ pub async fn run(clock: Arc<CheckedClock>, controller: Controller, health: Arc<H
         let machine_ms = clock.machine_ms();
         let leader = leadership(&controller);
         let origin_ms = clock.origin_of(machine_ms);
-        let reading = CompareClock::new(node_id, machine_ms, max_skew_ms).with_earliest();
+        let reading = CompareClock::new(node_id, machine_ms, max_skew_ms);
         let call = timeout(CALL_TIMEOUT, controller.submit(reading));
         let problems = match call.await {
             Ok(Ok(comparison)) => apply(&clock, node_id, comparison),
-            // The active controller runs an older release, so nothing can check this clock.
-            Ok(Err(SubmitError::Defect(_))) => {
-                clock.set_agreed(Some(clock.machine_ms()));
-                Some(Vec::new())
-            }
             // The last comparison still holds, and the quorum check reports the cause.
             Ok(Err(_)) | Err(_) => None,
         };
@@ -93,17 +88,13 @@ fn apply(clock: &CheckedClock, node_id: i32, comparison: Comparison) -> Option<V
             outliers.extend(clock.excess_skew_ms(clock.machine_ms()).map(|skew_ms| (node_id, skew_ms)));
             Some(outliers.into_iter().map(outlier_problem).collect())
         }
-        Comparison::Split { nodes } => {
-            clock.set_agreed(None);
-            Some(vec![split_problem(&nodes, "no node deletes by age or compacts")])
-        }
-        Comparison::SplitAfter { nodes, earliest_ms } => {
+        Comparison::Split { nodes, earliest_ms } => {
             clock.set_agreed(None);
             clock.set_earliest(earliest_ms);
             let effect = "retention follows the earliest clock, nothing else expires and no node compacts";
             Some(vec![split_problem(&nodes, effect)])
         }
-        _ => None,
+        Comparison::Pending => None,
     }
 }
 

@@ -371,7 +371,6 @@ pub fn serve_handovers(controller: &Controller, partitions: &Arc<PartitionRegist
     controller.on_handover(Box::new(move |BeginHandover(requested), limit| {
         let find = |DeposedLeader { topic_id, partition: index, leader_epoch, successor, cause }| {
             let partition = partitions.upgrade()?.get_by_id(topic_id, index)?;
-            let cause = cause.unwrap_or(HandoverCause::Departure);
             (partition.leader_epoch() == leader_epoch).then_some(PlannedHandover { partition, successor, cause })
         };
         Box::pin(begin_handover_to(requested.into_iter().filter_map(find).collect(), limit))

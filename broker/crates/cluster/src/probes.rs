@@ -74,8 +74,7 @@ async fn probe(peers: &TcpPeers, broker: i32) -> Reach {
         Err(error) => return failed(error),
     };
     match connection.is_intended(peers.applied.image().cluster_id.clone()).await {
-        // Release 0.1 responds in an older version.
-        Ok(true) | Err(PeerError::Protocol(_)) => Reach::AsAdvertised,
+        Ok(true) => Reach::AsAdvertised,
         Ok(false) => Reach::Failed,
         Err(error) => failed(error),
     }

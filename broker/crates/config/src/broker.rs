@@ -3,7 +3,7 @@
 //! A snapshot is immutable. A dynamic config change creates a new one (see [`LiveConfig`](super::LiveConfig)), so
 //! readers always see a consistent set of values.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -89,6 +89,8 @@ pub struct QuorumConfig {
     pub voters: BTreeMap<i32, QuorumAddress>,
     /// `controller.quorum.bootstrap.servers`, without this node itself.
     pub servers: Vec<QuorumAddress>,
+    /// `format.migration.lost.voters`.
+    pub lost_voters: BTreeSet<i32>,
     /// `controller.quorum.auto.join.enable`.
     pub auto_join: bool,
     /// `controller.quorum.election.timeout.ms`.

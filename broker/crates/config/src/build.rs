@@ -2,7 +2,7 @@
 //!
 //! A build reads no file and looks up no name. So settings that were valid at the start stay valid.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -174,6 +174,7 @@ impl<'a> ConfigBuilder<'a> {
             listeners,
             advertised,
             listener_names,
+            lost_voters: self.node_ids("format.migration.lost.voters")?,
             auto_join: self.layers.flag("controller.quorum.auto.join.enable")?,
             election_timeout: self.ms("controller.quorum.election.timeout.ms")?.max(Duration::from_millis(50)),
             request_timeout: self.ms("controller.quorum.request.timeout.ms")?.max(Duration::from_millis(100)),
@@ -351,19 +352,22 @@ impl<'a> ConfigBuilder<'a> {
         })
     }
 
-    fn balance(&self) -> BuildResult<BalanceSettings> {
-        let key = "balancer.drain";
+    fn node_ids(&self, key: &'static str) -> BuildResult<BTreeSet<i32>> {
         let id = |item: &str| {
             let id = item.parse().ok().filter(|id| *id >= 0);
             id.ok_or_else(|| self.invalid(key, format!("{item:?} is not a valid broker id")))
         };
+        self.layers.list(key).map(id).collect()
+    }
+
+    fn balance(&self) -> BuildResult<BalanceSettings> {
         let seconds = self.number("leader.imbalance.check.interval.seconds")?;
         Ok(BalanceSettings {
             mode: self.layers.get("balancer.mode")?,
             repair_delay: self.ms("balancer.repair.delay.ms")?,
             interval: self.ms("balancer.interval.ms")?,
             moves_per_broker: self.size("balancer.moves.per.broker")?,
-            drain: self.layers.list(key).map(id).collect::<BuildResult<_>>()?,
+            drain: self.node_ids("balancer.drain")?,
             restore_leaders: self.layers.flag("auto.leader.rebalance.enable")?,
             leader_interval: Duration::from_secs(clamp(seconds, 1, u64::MAX)).min(MAX_DURATION),
         })

@@ -10,7 +10,6 @@ use std::collections::BTreeMap;
 use std::str::FromStr;
 
 pub use goatq_controller::decide::owners::DEAD_LETTER_TOPIC;
-use goatq_controller::format::Gate;
 use goatq_controller::image::{ConfigKind, ConfigResource, MetadataImage};
 use goatq_controller::topic_name;
 
@@ -25,9 +24,6 @@ pub(crate) const MAX_DELAY_MS: i64 = 366 * 86_400_000;
 /// The topic config that allows share groups to write dead letters to a topic.
 pub const DEAD_LETTERS_ENABLE: &str = "errors.deadletterqueue.group.enable";
 pub const COPY_RECORD: &str = "errors.deadletterqueue.copy.record.enable";
-/// The keys that need that level.
-const KEEPING_KEYS: [&str; 6] =
-    ["queue.delay.ms", "queue.max.depth", "queue.overflow", "queue.strict.headers", registry::TOPICS, "queue.ttl.ms"];
 
 type Overrides = BTreeMap<String, String>;
 
@@ -225,22 +221,13 @@ pub fn has_queues(image: &MetadataImage) -> bool {
     image.configs.iter().any(|(_, overrides)| overrides.keys().any(|name| is_queue_key(name)))
 }
 
-/// Returns whether a topic or group key is one that nodes at format level 1 do not know.
+/// Returns whether a topic or group key configures a queue.
 fn is_queue_key(name: &str) -> bool {
     name.starts_with("queue.") || name.starts_with("errors.deadletterqueue.") && name != DEAD_LETTERS_ENABLE
 }
 
-fn needs_keeping_level(name: &str) -> bool {
-    KEEPING_KEYS.contains(&name) || name.starts_with(sqs::GROUP_PREFIX)
-}
-
 /// Checks the rules that the key table cannot express. `values` are a resource's overrides after a change.
-pub(super) fn validate(
-    kind: ConfigKind,
-    values: &Overrides,
-    layers: &Layers<'_>,
-    format_level: i16,
-) -> Result<(), String> {
+pub(super) fn validate(kind: ConfigKind, values: &Overrides, layers: &Layers<'_>) -> Result<(), String> {
     let lookup = match kind {
         ConfigKind::Topic => table::topic_key,
         ConfigKind::Group => table::group_key,
@@ -251,16 +238,7 @@ pub(super) fn validate(
     let Some((name, _)) = values.iter().find(|(name, value)| is_queue_key(name) && is_set(name, value)) else {
         return Ok(());
     };
-    if format_level < Gate::Queues.level() {
-        Err(format!("{name} needs format level 2; raise it with `goatq cluster upgrade`."))
-    } else if format_level < Gate::KeptJobs.level()
-        && let Some((name, _)) = values.iter().find(|(name, value)| needs_keeping_level(name) && is_set(name, value))
-    {
-        Err(format!(
-            "{name} needs format level {level}; raise it with `goatq cluster upgrade`.",
-            level = Gate::KeptJobs.level()
-        ))
-    } else if kind == ConfigKind::Group {
+    if kind == ConfigKind::Group {
         validate_group(&Values(values, lookup))
     } else if TopicQueue::build(values).is_none() {
         Err(format!("{name} needs queue.enable=true on the topic."))

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use goatq_controller::balance::{DRAIN, MAINTENANCE};
-use goatq_controller::format::Gate;
 use goatq_controller::image::{ConfigKind, ConfigResource, MetadataImage};
 
 /// Names of the brokers' internal topics.
@@ -33,7 +32,7 @@ pub(super) fn validate(
         }
         ConfigKind::Broker => {
             if let Some(ids) = values.get(MAINTENANCE).filter(|ids| differs(MAINTENANCE) && !ids.trim().is_empty()) {
-                check_maintenance(image, resource, ids)?;
+                check_maintenance(resource, ids)?;
             }
             let brokers: Vec<i32> = image.brokers.iter().map(|broker| broker.id).collect();
             let prefix = format!("listener.name.{}.", inter_broker.to_lowercase());
@@ -60,11 +59,8 @@ fn check_broker(key: &str, value: &str, brokers: &[i32]) -> Result<(), String> {
     }
 }
 
-fn check_maintenance(image: &MetadataImage, resource: &ConfigResource, ids: &str) -> Result<(), String> {
-    if !image.features.allows(Gate::Maintenance) {
-        let level = Gate::Maintenance.level();
-        Err(format!("{MAINTENANCE} needs format level {level}; raise it with `goatq cluster upgrade`"))
-    } else if !resource.name.is_empty() {
+fn check_maintenance(resource: &ConfigResource, ids: &str) -> Result<(), String> {
+    if !resource.name.is_empty() {
         Err(format!("{MAINTENANCE} applies to the whole cluster; set it with `goatq cluster maintenance`"))
     } else if !ids.split(',').all(|id| id.trim().parse::<i32>().is_ok()) {
         Err(format!("{MAINTENANCE} takes broker ids, separated by commas"))

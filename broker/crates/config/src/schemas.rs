@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use goatq_controller::format::Gate;
 use goatq_controller::image::{ConfigResource, MetadataImage};
 
 use super::LiveConfig;
@@ -63,15 +62,11 @@ impl SchemaValidation {
 }
 
 /// Checks the configs of a topic as a whole.
-pub(super) fn validate(topic: &str, values: &BTreeMap<String, String>, format_level: i16) -> Result<(), String> {
-    match SchemaValidation::build(values) {
-        Some(_) if topic == TOPIC => Err(format!("The records of {TOPIC} have no schema to validate them with.")),
-        Some(_) if format_level < Gate::SchemaValidation.level() => Err(format!(
-            "Schema validation needs format level {level}; raise it with `goatq cluster upgrade`.",
-            level = Gate::SchemaValidation.level()
-        )),
-        _ => Ok(()),
+pub(super) fn validate(topic: &str, values: &BTreeMap<String, String>) -> Result<(), String> {
+    if topic == TOPIC && SchemaValidation::build(values).is_some() {
+        return Err(format!("The records of {TOPIC} have no schema to validate them with."));
     }
+    Ok(())
 }
 
 /// Returns what to set instead of another broker's validation config, such as `confluent.value.schema.validation`.

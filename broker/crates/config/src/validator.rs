@@ -9,7 +9,6 @@ use goatq_auth::quotas::entity::Entity;
 use goatq_controller::capacity::Capacity;
 use goatq_controller::decide::{ConfigValidator, InvalidConfig};
 use goatq_controller::durability::Durability;
-use goatq_controller::format::Gate;
 use goatq_controller::image::{ConfigKind, ConfigResource, MetadataImage};
 
 use super::group::streams::StreamsSettings;
@@ -64,19 +63,6 @@ fn check_topic(values: &BTreeMap<String, String>, changed: &[&str]) -> Checked {
         }
         _ => Ok(()),
     }
-}
-
-fn check_durability(values: &BTreeMap<String, String>, level: i16) -> Checked {
-    let needed = Gate::MajoritySyncs.level();
-    for key in ["durability", "log.durability"] {
-        if level < needed && values.get(key).and_then(|it| Durability::parse(it)) == Some(Durability::FsyncMajority) {
-            return reject(format!(
-                "{key}=fsync-majority needs format level {needed}, but the cluster is at {level}; raise it with \
-                 `goatq cluster upgrade`."
-            ));
-        }
-    }
-    Ok(())
 }
 
 /// Validates a group's overrides, including against the broker-level bounds.
@@ -224,12 +210,10 @@ impl ConfigValidator for TableValidator {
         if resource.kind == ConfigKind::Group {
             queue::registry::check_loop(image, &resource.name, values).map_err(InvalidConfig)?;
         }
-        let level = image.features.format_level();
-        check_durability(values, level)?;
         if resource.kind == ConfigKind::Topic {
-            schemas::validate(&resource.name, values, level).map_err(InvalidConfig)?;
+            schemas::validate(&resource.name, values).map_err(InvalidConfig)?;
         }
-        self.config.with_layers(|layers| queue::validate(resource.kind, values, layers, level)).map_err(InvalidConfig)
+        self.config.with_layers(|layers| queue::validate(resource.kind, values, layers)).map_err(InvalidConfig)
     }
 
     fn capacity(&self) -> Capacity {

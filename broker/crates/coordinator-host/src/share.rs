@@ -11,7 +11,6 @@ use futures_util::future::join_all;
 use goatq_cluster::inter_broker::InterBrokerClient;
 use goatq_config::broker::ShareStateConfig;
 use goatq_config::internal_topic::InternalTopic;
-use goatq_controller::format::Gate;
 use goatq_controller::image::{MetadataDelta, MetadataImage};
 use goatq_coordinator::runtime::background::Background;
 use goatq_coordinator::runtime::shard::ShardLimits;
@@ -125,16 +124,12 @@ impl ShareCoordinator {
         leader_epoch: i32,
         is_queue: bool,
     ) -> Result<(ShareProgress, QueueState), ShareStateError> {
-        let level = self.placement.images.borrow().features.format_level();
-        let request = match level >= Gate::Queues.level() {
-            true => ShareRequest::LoadQueue { key: key.clone(), leader_epoch, create: is_queue },
-            false => ShareRequest::Read { key: key.clone(), leader_epoch },
-        };
+        let request = ShareRequest::LoadQueue { key: key.clone(), leader_epoch, create: is_queue };
         let reply = self.route(key, request).await?;
         Ok((*reply.progress.ok_or(ShareStateError::Unexpected)?, reply.queue))
     }
 
-    /// Reads a share partition's committed state without fencing its leader. Needs format level 3.
+    /// Reads a share partition's committed state without fencing its leader.
     ///
     /// # Errors
     /// See [`ShareStateError`].

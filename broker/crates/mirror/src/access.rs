@@ -6,7 +6,6 @@ use std::fmt;
 use bytestring::ByteString;
 use futures_util::future::BoxFuture;
 use goatq_controller::decide::mirrors::{MirrorChange, MirrorChangeError, copied_acls, promoted_topics};
-use goatq_controller::format::Gate;
 use goatq_controller::image::{Acl, MetadataImage};
 use goatq_rpc::mirror::{MirrorError, Removal, Remove};
 
@@ -163,15 +162,9 @@ impl Mirrors {
                 self.change(mirror.id, MirrorChange::Promote { topics, whole: false }).await?;
             }
             let topics = options.topics;
-            if image.features.allows(Gate::Annotations) {
-                let refusals = self.change(mirror.id, MirrorChange::Discard { topics, kept, settings }).await?;
-                if let Some(refusal) = refusals.first() {
-                    return Err(MirrorError::invalid(format!("Cannot delete {refusal} Use --keep-access.")));
-                }
-            } else {
-                // The active controller may be too old to do both in one step.
-                self.change_acls(mirror.id, removed.into_iter().map(|acl| (acl, false)).collect()).await?;
-                self.change(mirror.id, MirrorChange::Delete { topics }).await?;
+            let refusals = self.change(mirror.id, MirrorChange::Discard { topics, kept, settings }).await?;
+            if let Some(refusal) = refusals.first() {
+                return Err(MirrorError::invalid(format!("Cannot delete {refusal} Use --keep-access.")));
             }
             Ok((removal, changes))
         })

@@ -6,7 +6,6 @@ use bytestring::ByteString;
 use goatq_config::schemas;
 use goatq_controller::decide::acls::CreateAcls;
 use goatq_controller::decide::mirrors::{MirrorChange, copied_acls, is_shared_acl, literal_acls};
-use goatq_controller::format::Gate;
 use goatq_controller::image::{Acl, AclOperation, MetadataImage, PatternType, ResourceType};
 use goatq_protocol::message::describe_acls::{AclDescription, DescribeAclsRequest, DescribeAclsResource};
 use goatq_protocol::{ErrorCode, Uuid};
@@ -111,8 +110,7 @@ fn steps(image: &MetadataImage, mirror_id: Uuid, source: &BTreeSet<Acl>, boundar
     let copied = copied_acls(image, mirror_id);
     let exists = |acl: &Acl| image.acls.contains(acl);
     let plan = boundary.plan(source, &copied, exists);
-    let can_claim = image.features.allows(Gate::Annotations);
-    let is_unclaimed = |acl: &Acl| can_claim && image.topics.mirrors().owner_of(acl).is_some() && !copied.contains(acl);
+    let is_unclaimed = |acl: &Acl| image.topics.mirrors().owner_of(acl).is_some() && !copied.contains(acl);
     let added = plan.wanted.into_iter().filter(|acl| !exists(acl) || is_unclaimed(acl)).map(|acl| (acl, true));
     let changes: Vec<_> = added.chain(plan.removed.into_iter().map(|acl| (acl, false))).collect();
     let pinned: Vec<_> = plan.pinned.into_iter().filter(|acl| !exists(acl)).collect();

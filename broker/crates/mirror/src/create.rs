@@ -8,7 +8,6 @@ use goatq_config::internal_topic::InternalTopic;
 use goatq_config::layers::Source;
 use goatq_config::{LiveConfig, schemas};
 use goatq_controller::decide::mirrors::{CreateMirror, MirrorChangeError, literal_acls};
-use goatq_controller::format::Gate;
 use goatq_controller::image::{Acl, ConfigKind, ConfigResource, PatternType, ResourceType};
 use goatq_controller::record::MirrorRecord;
 use goatq_controller::topic_name;
@@ -117,15 +116,6 @@ impl Mirrors {
     ) -> BoxFuture<'a, Result<Survey, MirrorError>> {
         Box::pin(async move {
             validate(&mut command.mirror, &self.config)?;
-            if !self.applied.image().features.allows(Gate::Mirrors) {
-                // The active controller may be too old to know the command.
-                return Err(MirrorChangeError::FormatLevel.into());
-            }
-            if !standby::selected(&command.mirror).is_empty()
-                && !self.applied.image().features.allows(Gate::Annotations)
-            {
-                return Err(MirrorChangeError::NeedsAnnotations.into());
-            }
             let old = self.find(&command.mirror.name).unwrap_or_default();
             command.mirror.id = old.id;
             command.mirror.properties.extend(old.properties.iter().filter(|it| reverse::is_own_property(it)).cloned());

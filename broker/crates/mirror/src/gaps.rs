@@ -13,7 +13,6 @@ use std::ops::Range;
 
 use futures_util::future::BoxFuture;
 use goatq_controller::decide::mirrors::{GapChange, Gaps, MirrorChange};
-use goatq_controller::format::Gate;
 use goatq_controller::image::MetadataImage;
 use goatq_protocol::record::Batch;
 use goatq_protocol::{PartitionId, Uuid};
@@ -59,10 +58,6 @@ fn id(report: &PartitionReport) -> PartitionId {
     (report.topic_id, report.status.partition)
 }
 
-fn can_record(image: &MetadataImage) -> bool {
-    image.features.allows(Gate::Annotations)
-}
-
 impl Link {
     /// Returns a partition's gaps, or `None` if the mirror has neither seen a gap nor noted the copy's beginning.
     pub(crate) fn gaps(&self, image: &MetadataImage, id: PartitionId) -> Option<Gaps> {
@@ -93,13 +88,10 @@ pub(crate) async fn run(mirrors: &Mirrors, link: &Link) {
 }
 
 impl Mirrors {
-    /// Moves the gaps from memory into the metadata, if the format level allows it.
+    /// Moves the gaps from memory into the metadata.
     pub(crate) async fn record_gaps(&self, link: &Link) -> Result<(), MirrorError> {
         let image = self.applied.image();
         link.unrecorded_gaps.lock().retain(|id, _| image.topics.mirrors().is_read_only(id.0));
-        if !can_record(&image) {
-            return Ok(());
-        }
         let all = link.unrecorded_gaps.lock().clone();
         self.change_gaps(link, all.iter().map(|(id, gaps)| (id.0, id.1, GapChange::Add(gaps.clone()))).collect())
             .await?;
@@ -120,7 +112,7 @@ impl Mirrors {
             link.unrecorded_gaps.lock().entry(id(report)).and_modify(|gaps| gaps.remove_up_to(end));
             changes.push((report.topic_id, report.status.partition, GapChange::RemoveUpTo(end)));
         }
-        if can_record(&self.applied.image()) { self.change_gaps(link, changes).await } else { Ok(()) }
+        self.change_gaps(link, changes).await
     }
 
     /// Returns the partitions that have gaps: first those whose gaps are all consumed, then the others.
@@ -165,11 +157,6 @@ impl Mirrors {
         topics: Option<&'a str>,
     ) -> BoxFuture<'a, Result<Vec<String>, MirrorError>> {
         Box::pin(async move {
-            if !can_record(&self.applied.image()) {
-                return Err(MirrorError::invalid(
-                    "Accepting gaps needs format level 3. Run `goatq cluster upgrade`, or promote with --accept-gaps.",
-                ));
-            }
             let link = self.link(self.find(name)?.id)?;
             let only = topics.map(pattern).transpose()?;
             let reports = self.gather(link.mirror.id).await.partitions;

@@ -12,7 +12,6 @@ use futures_util::future::{BoxFuture, join_all, try_join_all};
 use goatq_config::schemas::TOPIC as SCHEMAS;
 use goatq_controller::decide::mirrors::MirrorChange;
 use goatq_controller::decide::mirrors::reversal::Circumstances;
-use goatq_controller::format::Gate;
 use goatq_protocol::message::ListTransactionsRequest;
 use goatq_protocol::message::list_offsets::{EARLIEST_TIMESTAMP, LATEST_TIMESTAMP};
 use goatq_protocol::{ErrorCode, Uuid};
@@ -166,9 +165,6 @@ impl Attempt<'_> {
 
     fn promotion(&self, topics: Vec<(Uuid, Vec<i32>)>, force: bool) -> MirrorChange {
         let whole = self.only.is_none();
-        if !self.mirrors.applied.image().features.allows(Gate::MirrorReversal) {
-            return MirrorChange::Promote { topics, whole };
-        }
         let mut copied: BTreeMap<Uuid, Vec<_>> = BTreeMap::new();
         for PartitionReport { status, topic_id, .. } in &self.partitions {
             let end = (status.state != MirrorState::Stopped).then_some(status.end_offset.max(0));

@@ -1,4 +1,4 @@
-//! Copies queues: their group configs, and which of their records are finished. Needs format level 3.
+//! Copies queues: their group configs, and which of their records are finished.
 //!
 //! A copy is a registered queue, also if the source's is not. From a source that cannot export a queue's state, the
 //! mirror copies the start offsets, so the records after them run again.
@@ -8,7 +8,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytestring::ByteString;
 use goatq_config::queue::{GroupQueue, TopicQueue, registry};
 use goatq_controller::decide::mirrors::copied_settings;
-use goatq_controller::format::Gate;
 use goatq_controller::image::{ConfigKind, ConfigResource, MetadataImage, TopicImage};
 use goatq_coordinator::share::state::ShareKey;
 use goatq_protocol::message::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
@@ -131,9 +130,6 @@ impl Mirrors {
         let image = self.applied.image();
         let mut found = SourceQueues::default();
         let mut problems = Vec::new();
-        if !image.features.allows(Gate::KeptJobs) {
-            return found;
-        }
         // The copying of offsets reports these problems.
         let groups = list_groups(link, source, &mut problems).await;
         found.is_complete = problems.is_empty();

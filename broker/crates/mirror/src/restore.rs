@@ -20,7 +20,6 @@ use goatq_controller::decide::mirrors::reversal::Circumstances;
 use goatq_controller::decide::mirrors::{CreateMirror, MirrorChange, MirrorChangeError};
 use goatq_controller::decide::remote::ChangeRemoteLog;
 use goatq_controller::decide::topics::{CreateTopics, NewTopic};
-use goatq_controller::format::Gate;
 use goatq_controller::image::{ConfigResource, MetadataImage};
 use goatq_controller::record::MirrorRecord;
 use goatq_controller::topic_name;
@@ -81,17 +80,6 @@ pub fn limit_min_isr(configs: &mut Configs, replicas: usize) {
     }
 }
 
-/// Replaces a durability that the format level does not allow, and describes the change.
-pub fn limit_durability(configs: &mut Configs, image: &MetadataImage) -> Option<String> {
-    configs.iter_mut().find_map(|(key, value)| {
-        let other = substitute(key, value, image.features.allows(Gate::MajoritySyncs))?;
-        let wanted = std::mem::replace(value, other.to_owned());
-        Some(format!(
-            "{key}={other}, because {wanted} needs a higher format level; set it again after `goatq cluster upgrade`"
-        ))
-    })
-}
-
 /// Returns the unfinished restore that a topic belongs to.
 fn restore_of(image: &MetadataImage, topic_id: Uuid) -> Option<&Arc<MirrorRecord>> {
     let mirrors = image.topics.mirrors();
@@ -134,9 +122,6 @@ impl Mirrors {
         requester: &'a dyn Requester,
     ) -> BoxFuture<'a, Result<Begun, MirrorError>> {
         Box::pin(async move {
-            if !self.applied.image().features.allows(Gate::Mirrors) {
-                return Err(MirrorChangeError::FormatLevel.into());
-            }
             topic_name::check(&restore.name).map_err(MirrorError::invalid)?;
             check_size(restore)?;
             let (mut missing, mut warnings) = self.plan_restore(restore)?;
@@ -278,7 +263,6 @@ impl Mirrors {
             let mut configs = inherited.clone();
             configs.extend(topic.configs.clone());
             limit_min_isr(&mut configs, replication_factor.unsigned_abs().into());
-            warnings.extend(limit_durability(&mut configs, &image).map(|change| format!("topic {name} gets {change}")));
             if self.refuses_tiering(name, &configs) {
                 configs.retain(|key, _| !key.starts_with("remote.") && !key.starts_with("local.retention."));
                 warnings.push(format!("topic {name} stays on local disks, because this cluster has no tiered storage"));
@@ -388,7 +372,7 @@ impl Mirrors {
             return has_finished.then_some(()).ok_or_else(|| MirrorError::unavailable("the restore was discarded"));
         };
         if !mirror.promoted {
-            let promotion = if skips_schema_ids && self.applied.image().features.allows(Gate::MirrorReversal) {
+            let promotion = if skips_schema_ids {
                 let now_ms = self.clock.wall_ms();
                 let circumstances = Circumstances {
                     now_ms,

@@ -131,9 +131,9 @@ impl Mirrors {
         check_readable(&image)?;
         let Some(settings) = promoted_mirrors(&image).find(|mirror| mirror.name == name) else {
             let known: Vec<_> = promoted_mirrors(&image).map(|mirror| mirror.name).collect();
+            let level = Gate::MirrorReversal.level();
             let message = format!(
-                "it has promoted no mirror named {name:.100} at format level {level}, only {known:?}.",
-                level = Gate::MirrorReversal.level()
+                "it has promoted no mirror named {name:.100} at format level {level} or higher, only {known:?}."
             );
             return Err(MirrorError::new(ErrorCode::ResourceNotFound, message));
         };
@@ -173,9 +173,7 @@ impl Mirrors {
         Box::pin(async move {
             validate(&mut mirror, &self.config)?;
             let earlier = self.find(&mirror.name).ok();
-            if !self.applied.image().features.allows(Gate::MirrorReversal) {
-                return Err(MirrorChangeError::NeedsReversal.into());
-            } else if earlier.as_ref().is_some_and(|it| !it.promoted && unfinished(it).is_none()) {
+            if earlier.as_ref().is_some_and(|it| !it.promoted && unfinished(it).is_none()) {
                 let message = "This cluster runs a mirror of that name. `goatq mirror status` shows it.";
                 return Err(MirrorError::new(ErrorCode::DuplicateResource, message));
             }

@@ -66,8 +66,7 @@ fn context(source: &str, key: &str) -> String {
 
 pub(crate) fn encrypt(mirror: &mut MirrorRecord, keyring: &Keyring, image: &MetadataImage) -> Result<(), MirrorError> {
     for entry in mirror.properties.iter_mut().filter(|entry| is_secret(&entry.key)) {
-        entry.value =
-            keyring.protect(image, &context(&mirror.source, &entry.key), &entry.value).map_err(invalid)?.into();
+        entry.value = keyring.protect(&context(&mirror.source, &entry.key), &entry.value).map_err(invalid)?.into();
     }
     Ok(())
 }

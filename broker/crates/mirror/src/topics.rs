@@ -67,14 +67,8 @@ fn value_of<'a>(described: &'a DescribeConfigsResult, key: &str) -> Option<&'a s
     described.configs.iter().find(|config| &*config.name == key)?.value.as_deref()
 }
 
-/// Returns the value that a copy gets instead of one that the format level does not allow.
-pub(crate) fn substitute(key: &str, value: &str, allows_majority: bool) -> Option<&'static str> {
-    let is_majority =
-        [DURABILITY, "log.durability"].contains(&key) && Durability::parse(value) == Some(Durability::FsyncMajority);
-    (is_majority && !allows_majority).then_some("fsync")
-}
-
-/// Warns if a topic goes from `fsync-majority` to `fsync`. After a failback, that may be a [`substitute`] returning.
+/// Warns if a topic goes from `fsync-majority` to `fsync`. A source below format level 5 has
+/// copied the first as the second.
 fn warn_of_lost_majority(image: &MetadataImage, resource: &ConfigResource, changes: &[ConfigChange]) {
     let current = image.configs.value(resource, DURABILITY).and_then(Durability::parse);
     let is_fsync = |change: &ConfigChange| change.key == DURABILITY && change.value.as_deref() == Some("fsync");
@@ -236,13 +230,11 @@ impl Mirrors {
     ) -> Vec<(ByteString, Option<ByteString>)> {
         let (validator, resource) =
             (TableValidator::new(self.config.clone()), ConfigResource::topic(&*described.resource_name));
-        let allows_majority = image.features.allows(Gate::MajoritySyncs);
         let mut wanted = Vec::new();
         for config in
             described.configs.iter().filter(|config| !is_site_key(&config.name) && !is_tiering_key(&config.name))
         {
             let (key, Some(value)) = (&config.name, &config.value) else { continue };
-            let value = &substitute(key, value, allows_majority).map_or_else(|| value.clone(), ByteString::from_static);
             let alone = || BTreeMap::from([(key.to_string(), value.to_string())]);
             let differs = || self.config.topic(Some(&alone())) != self.config.topic(None);
             let is_set = config.config_source == TOPIC_OVERRIDE

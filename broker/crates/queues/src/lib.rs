@@ -234,7 +234,7 @@ impl Shares {
                 Some(Loaded::Plain(plain)) => plain.release(self, member),
                 Some(Loaded::Queue(queue)) => queue.call(|scheduler, now| match is_closed {
                     true => scheduler.on_close(Holder::of(member), now),
-                    false => scheduler.on_disconnect(Holder::of(member), now),
+                    false => scheduler.deactivate(Holder::of(member)),
                 }),
                 None => {}
             }

@@ -8,7 +8,6 @@ use bytestring::ByteString;
 use goatq_config::group::ShareRules;
 use goatq_config::queue::{GroupQueue, TopicQueue, lookahead_records};
 use goatq_config::table::group_key;
-use goatq_controller::format::Gate;
 use goatq_controller::image::ConfigResource;
 use goatq_coordinator::own::own;
 use goatq_coordinator::share::error::ShareStateError;
@@ -135,7 +134,6 @@ impl Shares {
             share: self.config.group(Some(&own)).share,
             topic: TopicQueue::for_group(TopicQueue::build(&topic), &group),
             lookahead: lookahead_records(Some(&own)),
-            is_keeping_level: image.features.allows(Gate::KeptJobs),
             is_registered: group.reads(partition.topic()),
             broker: self.config.current().identity.node_id,
             group,
@@ -155,8 +153,7 @@ impl Shares {
     /// Returns whether the group reads the partition as a queue.
     pub fn has_queue_settings(&self, group: &str, partition: &Partition) -> bool {
         let image = self.images.borrow().clone();
-        (TopicQueue::of(&image, partition.topic()).is_some() || !GroupQueue::of(&image, group).is_plain())
-            && image.features.allows(Gate::Queues)
+        TopicQueue::of(&image, partition.topic()).is_some() || !GroupQueue::of(&image, group).is_plain()
     }
 
     /// A queue continues the locks of its `predecessor`.
@@ -179,8 +176,7 @@ impl Shares {
         }
         let start =
             if stored.start_offset < 0 { initial_offset(self, partition, rules).await } else { stored.start_offset };
-        let can_note = self.images.borrow().features.allows(Gate::KeptJobs);
-        if stored.start_offset < 0 && start > partition.log_start_offset() && can_note {
+        if stored.start_offset < 0 && start > partition.log_start_offset() {
             self.note_skipped(key, epoch, start).await?;
             (stored, queue) = self.coordinator.read_state(key, epoch, is_queue).await?;
         }

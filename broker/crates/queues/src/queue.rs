@@ -327,14 +327,13 @@ pub struct Acquisition<'a> {
 }
 
 impl Acquisition<'_> {
-    /// Reads the records and, if locks are durable, persists them. Returns the batches.
+    /// Reads the records and persists their locks. Returns the batches.
     ///
     /// It takes back a record that cannot be read, and those after it, which may have to follow it. It fails only if
     /// the records or the leadership are gone.
     pub async fn load(&mut self) -> Result<Vec<Bytes>, PartitionReadError> {
         let queue = self.queue;
-        let is_durable = queue.scheduler.lock().rules().has_durable_locks();
-        let persisting = async { !is_durable || queue.flush().await.is_ok() };
+        let persisting = async { queue.flush().await.is_ok() };
         let mut records = GrantedRecords::default();
         let reading = async {
             let _permit = queue.reads.acquire().await;

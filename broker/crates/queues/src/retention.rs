@@ -8,7 +8,6 @@ use std::sync::Arc;
 
 use goatq_config::queue::{GroupQueue, registry};
 use goatq_controller::decide::undelete::is_in_grace;
-use goatq_controller::format::Gate;
 use goatq_controller::image::MetadataImage;
 use goatq_coordinator::share::error::ShareStateError;
 use goatq_partition::queue::{Backlogs, Needed};
@@ -62,9 +61,7 @@ impl<'a> Readers<'a> {
     /// Tells each replica where the unfinished records begin.
     pub(crate) fn publish(&self, replicas: &[(Arc<Partition>, i64)]) {
         for (partition, high_watermark) in replicas {
-            if !self.image.features.allows(Gate::KeptJobs) {
-                partition.set_needed(Needed { from: i64::MAX, has_queue: false });
-            } else if let Some(Keepers { started, is_pending }) = self.keepers(partition) {
+            if let Some(Keepers { started, is_pending }) = self.keepers(partition) {
                 let starts = started.iter().map(|it| it.start_offset).chain(is_pending.then_some(0));
                 let has_queue = is_pending || !started.is_empty();
                 partition.set_needed(Needed { from: starts.fold(*high_watermark, i64::min), has_queue });
@@ -92,7 +89,7 @@ impl Shares {
             tokio::time::sleep(self.config.current().log.retention_check_interval).await;
             let (image, mut held) = (self.images.borrow().clone(), queue_replicas(partitions));
             held.retain(|(partition, _)| partition.is_retention_held() && !partition.is_tiered());
-            if held.is_empty() || !image.features.allows(Gate::KeptJobs) {
+            if held.is_empty() {
                 continue;
             }
             let (listed, true) = self.coordinator.list_hosted().await else { continue };

@@ -73,8 +73,6 @@ pub(crate) struct QueueRules {
     pub(crate) topic: Option<TopicQueue>,
     /// `queue.lookahead.records`.
     pub(crate) lookahead: usize,
-    /// Whether the cluster is at format level 3.
-    pub(crate) is_keeping_level: bool,
     /// Whether the group is registered for the topic.
     pub(crate) is_registered: bool,
     /// This broker's id.
@@ -82,15 +80,9 @@ pub(crate) struct QueueRules {
 }
 
 impl QueueRules {
-    /// Whether locks outlive leaders and connections. Below format level 3, only those do that exclude other members
-    /// from more than their records.
-    pub(crate) fn has_durable_locks(&self) -> bool {
-        self.is_keeping_level || self.group.key_order || self.group.single_active_consumer
-    }
-
     /// Whether retention spares the unfinished records.
     pub(crate) fn keeps_jobs(&self) -> bool {
-        self.is_keeping_level && !self.group.is_plain()
+        !self.group.is_plain()
     }
 
     /// Whether the queue wants all records of its topic, also those from before its first consumer.
@@ -212,9 +204,9 @@ impl Scheduler {
         &self.rules
     }
 
-    /// Returns the ledger's next write, in the format that the cluster allows.
+    /// Returns the ledger's next write.
     pub(crate) fn next_write(&mut self) -> QueueChange {
-        self.ledger.next_write(self.rules.is_keeping_level)
+        self.ledger.next_write()
     }
 
     /// Applies new settings to all unfinished records. No scan or block may be in flight.

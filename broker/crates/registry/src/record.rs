@@ -192,14 +192,6 @@ impl SchemaValue {
 }
 
 impl Record {
-    /// Returns whether the record adds a Protobuf schema that is too long for release 0.3 to parse.
-    pub fn adds_large_schema(&self) -> bool {
-        let value = self.value.as_deref().filter(|value| value.len() > MAX_SCHEMA_BYTES);
-        value.and_then(|value| serde_json::from_slice::<SchemaValue>(value).ok()).is_some_and(|value| {
-            value.schema_type == Some(SchemaType::Protobuf) && value.schema.len() > MAX_SCHEMA_BYTES && !value.deleted
-        })
-    }
-
     fn of_subject(key: &Key, subject: &Subject, fields: impl Serialize) -> Self {
         key.with(&SubjectValue { subject: named(subject), fields })
     }

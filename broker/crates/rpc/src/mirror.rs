@@ -77,8 +77,6 @@ pub enum MirrorCall {
     Status { name: Option<String> },
     /// Makes one attempt and returns a [`Promotion`].
     Promote(Promote),
-    /// As `Remove`, from the commands of earlier releases. Returns nothing.
-    Delete { name: String, topics: bool },
     /// Returns a [`Removal`].
     Remove(Remove),
     /// From a standby cluster: returns [`Exported`], without the settings if their digest is `known`.

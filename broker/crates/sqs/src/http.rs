@@ -11,7 +11,6 @@ use goatq_auth::access_keys::AccessKey;
 use goatq_auth::audit::Actor;
 use goatq_auth::login::Login;
 use goatq_config::http::HTTP_LISTENER;
-use goatq_controller::format::Gate;
 use goatq_runtime::resources::Resource;
 use http_body_util::BodyExt;
 use hyper::body::{Body, Incoming};
@@ -170,11 +169,6 @@ async fn admit(client: &Client, protocol: Protocol, request: Request<Incoming>) 
     client.slot.set_busy(true);
     let sqs = client.sqs.clone();
     let channel = Channel { principal, kind: action.quota_channel() };
-    if !sqs.node.image().features.allows(Gate::KeptJobs) {
-        let remedy = "raise it with `goatq cluster upgrade`";
-        return Err(UNSUPPORTED
-            .because(format!("The SQS API needs format level {level}; {remedy}.", level = Gate::KeptJobs.level())));
-    }
     let user = User { node: sqs.node.clone(), relay: sqs.relay.clone(), channel, peer: client.peer };
     match user.throttle_time() {
         Duration::ZERO => {}

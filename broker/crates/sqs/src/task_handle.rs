@@ -2,7 +2,6 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use goatq_controller::format::Gate;
 use serde::{Deserialize, Serialize};
 
 use crate::call::{Call, name_in_arn};
@@ -16,13 +15,9 @@ struct Handle {
 }
 
 pub(crate) fn for_client(call: &Call, task: &MoveTask) -> String {
-    match task.handle.split_once('/') {
-        Some((source, id)) if call.sqs.node.image().features.allows(Gate::SqsTaskHandles) => {
-            let handle = Handle { task_id: id.to_owned(), source_arn: call.arn(source) };
-            STANDARD.encode(serde_json::json!(handle).to_string())
-        }
-        _ => task.handle.clone(),
-    }
+    let Some((source, id)) = task.handle.split_once('/') else { return task.handle.clone() };
+    let handle = Handle { task_id: id.to_owned(), source_arn: call.arn(source) };
+    STANDARD.encode(serde_json::json!(handle).to_string())
 }
 
 /// Returns the stored form of a handle in either form.

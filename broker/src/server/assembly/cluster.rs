@@ -150,6 +150,7 @@ pub(super) fn cluster_config(
         servers: quorum.servers.iter().map(|address| quorum_endpoint(config, address)).collect(),
         endpoints: own_endpoints(config, addresses),
         auto_join: quorum.auto_join,
+        lost_voters: quorum.lost_voters.clone(),
         session_timeout: quorum.session_timeout,
         topic_defaults: TopicDefaults {
             num_partitions: config.topics.num_partitions,
@@ -173,6 +174,7 @@ pub(super) async fn start_controller(
 ) -> Result<(Controller, Arc<Peers>), StartError> {
     let own = identity(config, dirs);
     let mut cluster = cluster_config(config, &own, addresses, (starting.seed(), starting.injected_bug));
+    cluster.first_format_level = starting.first_format_level;
     let topics = starting.config.topic(None);
     cluster.topic_defaults.min_insync_replicas = topics.min_insync_replicas;
     cluster.topic_defaults.synced = topics.log.durability == Durability::Fsync;

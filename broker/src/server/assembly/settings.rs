@@ -9,10 +9,7 @@ use goatq_auth::keyring::KEYS;
 use goatq_auth::owners::Owner;
 use goatq_cluster::metadata::applied::AppliedMetadata;
 use goatq_config::{LiveConfig, table};
-use goatq_controller::decide::settings::DURABILITY;
 use goatq_controller::decide::unreadable_annotations;
-use goatq_controller::durability::Durability;
-use goatq_controller::format::Gate;
 use goatq_controller::image::{ConfigResource, MetadataImage};
 use goatq_runtime::telemetry::health::Problem;
 use goatq_sqs::unreadable_move_tasks;
@@ -83,20 +80,6 @@ fn problems(config: &LiveConfig, image: &MetadataImage) -> Vec<Problem> {
         "annotation(s) in the metadata cannot be read",
         "Run the release that wrote them; see docs/internals/controller.md",
     ));
-    if !config.keyring().is_empty() && !image.features.allows(Gate::EncryptedSecrets) {
-        texts.push(format!(
-            "{KEYS} is set, but secrets are stored in plain text below format level {}. Run `goatq cluster upgrade`, \
-             and then `goatq cluster encrypt-secrets`",
-            Gate::EncryptedSecrets.level()
-        ));
-    }
-    let in_file = config.settings().get(DURABILITY.key).and_then(Durability::parse);
-    if in_file == Some(Durability::FsyncMajority) && !image.features.allows(Gate::MajoritySyncs) {
-        texts.push(format!(
-            "log.durability=fsync-majority acts as fsync below format level {}. Run `goatq cluster upgrade`",
-            Gate::MajoritySyncs.level()
-        ));
-    }
     texts.into_iter().map(Problem::degraded).collect()
 }
 

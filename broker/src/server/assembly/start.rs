@@ -1,7 +1,7 @@
 //! The node's startup sequence.
 //!
-//! Check directories -> bind listeners -> open directories -> load metadata and serve the quorum -> open partitions and
-//! register the broker -> load groups -> start tasks -> serve clients. Logs open before the broker reports ready, so
+//! Check directories -> bind listeners -> open directories -> load metadata and serve the quorum -> wait for a migration
+//! -> open partitions and register the broker -> load groups -> start tasks -> serve clients. Logs open before the broker reports ready, so
 //! that no client is directed to a partition that is not open yet.
 
 use std::sync::Arc;
@@ -97,6 +97,8 @@ pub struct NodeOptions {
     /// Random seed. Take it from the OS so that generated ids do not collide with other nodes'; simulations use a fixed
     /// one.
     pub seed: [u8; 32],
+    /// The highest format level at which a new cluster forms. Simulations lower it, to run the migration.
+    pub first_format_level: i16,
     /// Replaces the configured object store. Always `None` outside simulations.
     pub store: Option<Bucket>,
     /// A deliberately injected bug. Always `None` outside simulations.
@@ -132,7 +134,8 @@ pub(super) struct StartupContext {
     pub(super) commits: TaskTracker,
     pub(super) cancel: CancellationToken,
     /// Ends the waits for the quorum and for files.
-    stop: CancellationToken,
+    pub(super) stop: CancellationToken,
+    pub(super) first_format_level: i16,
     pub(super) injected_bug: Option<Planted>,
 }
 
@@ -188,6 +191,7 @@ impl StartupContext {
             commits: TaskTracker::new(),
             cancel,
             stop: CancellationToken::new(),
+            first_format_level: options.first_format_level,
             injected_bug: options.planted,
         })
     }
@@ -196,7 +200,7 @@ impl StartupContext {
         next_seed(&mut self.seeds)
     }
 
-    fn enter(&self, step: &'static str) {
+    pub(super) fn enter(&self, step: &'static str) {
         tracing::debug!(step, "starting");
         self.health.enter(Phase::Starting(step));
     }
@@ -363,6 +367,9 @@ async fn enter_cluster(
     // No older cluster has a generated id, or reaches a node without a controller listener.
     if config.identity.cluster_id.is_some() && !config.quorum.listeners.is_empty() {
         controller.listen_for_older_cluster().await?;
+    }
+    if !super::migration::wait(starting, controller, &local_image).await? {
+        return Ok(Entered::Interrupted);
     }
     let compare = clocks::run(starting.checked_clock.clone(), controller.clone(), starting.health.clone());
     starting.spawn_until_cancelled(compare);

@@ -90,9 +90,7 @@ pub(super) fn change(image: &MetadataImage, mirror: &MirrorRecord, changes: &[(A
             }
         } else if !image.acls.contains(acl) {
             records.extend(on_promoted.next().map_or_else(|| own(image, mirror.id, acl), |_| Vec::new()));
-        } else if MIRROR_ACLS.is_allowed(image)
-            && image.topics.mirrors().owner_of(acl).is_some_and(|id| id != mirror.id)
-        {
+        } else if image.topics.mirrors().owner_of(acl).is_some_and(|id| id != mirror.id) {
             records.push(MIRROR_ACLS.of_mirror(mirror.id).set(acl, Some(&String::new())));
         }
     }

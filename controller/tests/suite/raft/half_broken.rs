@@ -124,7 +124,7 @@ async fn new_partitions_avoid_full_brokers_while_another_has_room() {
     let controller = quorum.node(leader);
     for (name, full, expected) in [("one", &[2][..], &[1, 3][..]), ("all", &[1, 3], &[1, 2, 3])] {
         for id in full {
-            controller.report(BrokerReport { id: *id, free_bytes: 0, partitions: Vec::new() }).await.unwrap();
+            controller.report(BrokerReport { id: *id, free_bytes: 0, ..BrokerReport::default() }).await.unwrap();
         }
         let topics = vec![NewTopic { partitions: 6, replication_factor: 1, ..NewTopic::named(name) }];
         controller.submit(CreateTopics { topics, validate_only: false }).await.unwrap();

@@ -26,7 +26,7 @@ pub(super) fn wire_error(error: impl ToString) -> WireError {
 pub(crate) fn passwords(cx: &RequestContext, update: &mut ConfigUpdate) -> Result<(), WireError> {
     let protect = |resource: &ConfigResource, name: &str, value: &mut Option<ByteString>| {
         if let Some(value) = value.as_mut().filter(|_| resource.kind == ConfigKind::Broker && is_password(name)) {
-            *value = cx.node.config.keyring().protect(&cx.node.image(), name, value).map_err(wire_error)?.into();
+            *value = cx.node.config.keyring().protect(name, value).map_err(wire_error)?.into();
         }
         Ok(())
     };
@@ -45,7 +45,7 @@ pub(super) async fn all(cx: &RequestContext) -> Result<AccessKeysResponse, WireE
     catch_up(cx).await?;
     let image = cx.node.image();
     let keyring = cx.node.config.keyring();
-    keyring.require(&image).map_err(wire_error)?;
+    keyring.require().map_err(wire_error)?;
     let mut response = AccessKeysResponse::default();
     let mut record = |what: String, result: Result<(), WireError>| match result {
         Ok(()) => response.encrypted.push(what.into()),
@@ -61,7 +61,7 @@ pub(super) async fn all(cx: &RequestContext) -> Result<AccessKeysResponse, WireE
     }
     let subject = SqsSubject::ReceiptKey;
     for (key, stored) in subject.all(&image).collect::<Vec<_>>() {
-        let (what, value) = match keyring.protect(&image, RECEIPT_CONTEXT, stored) {
+        let (what, value) = match keyring.protect(RECEIPT_CONTEXT, stored) {
             // No other command replaces this secret.
             Err(KeyringError::MissingKey) => ("a new key for receipt handles, because the old one is lost", None),
             protected => ("the key for receipt handles", Some(protected.map_err(wire_error)?)),

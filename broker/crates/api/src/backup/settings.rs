@@ -11,7 +11,7 @@ use goatq_controller::decide::acls::CreateAcls;
 use goatq_controller::decide::configs::{ConfigChange, ConfigOperation, IncrementalAlterConfigs};
 use goatq_controller::decide::owners::ConfigUpdate;
 use goatq_controller::image::{ConfigKind, ConfigResource};
-use goatq_mirror::restore::{limit_durability, limit_min_isr};
+use goatq_mirror::restore::limit_min_isr;
 use goatq_node::Node;
 use goatq_rpc::backup::Settings;
 use goatq_rpc::inventory::{Carried, StateKind};
@@ -59,7 +59,6 @@ pub(super) fn missing(node: &Node, mut settings: Settings, restored: &BTreeSet<S
         let is_cluster = resource.kind == ConfigKind::Broker;
         if is_cluster {
             limit_min_isr(&mut values, image.brokers.len());
-            warnings.extend(limit_durability(&mut values, &image).map(|change| format!("the cluster gets {change}")));
         }
         if let Some(current) = image.config(&resource) {
             values.retain(|key, value| current.get(key) != Some(value));

@@ -3,7 +3,6 @@
 use bytestring::ByteString;
 use goatq_auth::authorizer::Hosts;
 use goatq_controller::decide::acls::{AclFilter, NamePattern, TooManyAcls};
-use goatq_controller::format::Gate;
 use goatq_controller::image::{Acl, AclOperation, PatternType, ResourceType};
 use goatq_controller::service::calls::LeaderRequest;
 use goatq_protocol::ErrorCode;
@@ -117,10 +116,6 @@ pub(crate) fn parse_acl(cx: &RequestContext, new: &AclCreation) -> Result<Acl, W
     }
     if new.host.contains('/') && Hosts::parse(&new.host).is_none() {
         return invalid(format!("The host {:.100} is not a network in CIDR notation, such as 10.0.0.0/8.", new.host));
-    }
-    if new.host.contains('/') && !cx.node.image().features.allows(Gate::AclNetworks) {
-        let message = "CIDR hosts need format level 2, because older nodes ignore them. Finish the upgrade first.";
-        return Err((ErrorCode::UnsupportedVersion, message.into()));
     }
     let resource_name = new.resource_name.clone();
     let principal = new.principal.clone();

@@ -7,7 +7,6 @@ use goatq_config::check::list_items;
 use goatq_config::queue::{COPY_RECORD, DEAD_LETTER_TOPIC, GroupQueue};
 use goatq_controller::decide::configs::{AlterConfigsResponse, ConfigChange, ConfigOperation};
 use goatq_controller::decide::owners::{ConfigUpdate, ConfigureWithOwner};
-use goatq_controller::format::Gate;
 use goatq_controller::image::{AclOperation, ConfigKind, ConfigResource};
 
 use super::submit::{WireError, submit};
@@ -18,11 +17,6 @@ impl RequestContext {
     /// once there is one.
     pub(crate) fn as_owner(&self) -> Option<String> {
         self.node.access.as_ref().map(|_| Owner::encode(self.connection.actor()))
-    }
-
-    /// Returns whether the metadata can store owners.
-    pub(crate) fn stores_owners(&self) -> bool {
-        self.node.image().features.allows(Gate::Annotations)
     }
 }
 
@@ -130,7 +124,7 @@ impl Claims {
         mut update: ConfigUpdate,
     ) -> Result<AlterConfigsResponse, WireError> {
         crate::access_keys::encrypt::passwords(cx, &mut update)?;
-        let is_plain = !(self.has_groups && cx.stores_owners());
+        let is_plain = !self.has_groups;
         match update {
             ConfigUpdate::Replace(command) if is_plain => submit(cx, command, 0).await,
             ConfigUpdate::Change(command) if is_plain => submit(cx, command, 0).await,

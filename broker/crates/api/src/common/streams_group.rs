@@ -2,7 +2,6 @@
 
 use bytestring::ByteString;
 use goatq_controller::feature::STREAMS_VERSION;
-use goatq_controller::format::BASE_FORMAT_LEVEL;
 use goatq_controller::image::AclOperation;
 use goatq_coordinator::group::streams::request::{StreamsError, StreamsRequest, StreamsResponse};
 use goatq_protocol::ErrorCode;
@@ -17,12 +16,8 @@ const MAX_REQUEST_BYTES: u64 = 768 << 10;
 
 /// Checks that streams groups are enabled, and authorizes `operation` on the group.
 pub(crate) fn check_access(cx: &RequestContext, operation: AclOperation, group: &str) -> Result<(), WireError> {
-    let features = &cx.node.image().features;
-    if features.level(STREAMS_VERSION) < 1 {
-        let message = match features.format_level() {
-            BASE_FORMAT_LEVEL => "Streams groups need format level 2; raise it with `goatq cluster upgrade`.",
-            _ => "streams.version is 0; raise it with kafka-features.sh to enable streams groups.",
-        };
+    if cx.node.image().features.level(STREAMS_VERSION) < 1 {
+        let message = "streams.version is 0; raise it with kafka-features.sh to enable streams groups.";
         return Err((ErrorCode::UnsupportedVersion, message.into()));
     }
     check_listed(cx, "streams")?;

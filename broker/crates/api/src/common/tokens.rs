@@ -4,7 +4,6 @@ use bytestring::ByteString;
 use goatq_auth::login::Login;
 use goatq_auth::tokens::{TokenConfig, fingerprint};
 use goatq_controller::decide::tokens::{AlterToken, TokenError};
-use goatq_controller::format::Gate;
 use goatq_controller::service::calls::LeaderRequest;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::create_delegation_token::TokenPrincipal;
@@ -41,9 +40,6 @@ pub(crate) async fn submit_token<T>(
     cx: &RequestContext,
     command: impl LeaderRequest<Answer = Result<T, TokenError>>,
 ) -> Result<T, ErrorCode> {
-    if !cx.node.image().features.allows(Gate::DelegationTokens) {
-        return Err(ErrorCode::UnsupportedVersion);
-    }
     submit(cx, command, 0).await.map_err(|(code, _)| code)?.map_err(|error| match error {
         TokenError::NotFound => ErrorCode::DelegationTokenNotFound,
         TokenError::Expired => ErrorCode::DelegationTokenExpired,

@@ -40,13 +40,12 @@ pub(super) async fn check(cx: &RequestContext, call: &MirrorCall) -> Result<(), 
         MirrorCall::Promote(options) => {
             check_topics(cx, &options.name, options.topics.as_deref(), (Write, "A promotion"))
         }
-        MirrorCall::Delete { name, topics: true } | MirrorCall::Remove(Remove { name, topics: true, .. }) => {
+        MirrorCall::Remove(Remove { name, topics: true, .. }) => {
             check_topics(cx, name, None, (Delete, "--delete-topics"))
         }
         // `check_reversal` needs the plan.
         MirrorCall::Reverse(_) => Ok(()),
-        MirrorCall::Delete { .. }
-        | MirrorCall::Remove(_)
+        MirrorCall::Remove(_)
         | MirrorCall::Status { .. }
         | MirrorCall::Export { .. }
         | MirrorCall::Promoted { .. }
@@ -106,9 +105,6 @@ fn check_topics(
 
 /// Makes the client the owner of a mirror.
 pub(super) async fn set_owner(cx: &RequestContext, name: &str) -> Result<(), MirrorError> {
-    if !cx.stores_owners() {
-        return Ok(());
-    }
     cx.node.submit(SetMirrorOwner { name: name.to_owned(), owner: cx.as_owner() }).await.map_err(|error| {
         MirrorError::invalid(format!(
             "The mirror runs, but its owner may not be recorded ({error}). Run the command again with --replace."
@@ -118,9 +114,7 @@ pub(super) async fn set_owner(cx: &RequestContext, name: &str) -> Result<(), Mir
 
 /// Removes the owner of a deleted mirror. After a failure, the next change to any mirror's owner removes it.
 pub(super) async fn forget_owner(cx: &RequestContext) {
-    if cx.stores_owners()
-        && let Err(error) = cx.node.submit(SetMirrorOwner { name: String::new(), owner: None }).await
-    {
+    if let Err(error) = cx.node.submit(SetMirrorOwner { name: String::new(), owner: None }).await {
         tracing::debug!(%error, "failed to remove the owner of a deleted mirror");
     }
 }

@@ -105,7 +105,7 @@ impl Mailboxes {
             fitting.clone().find(|mailbox| mailbox.last_poll.lock().elapsed() < STALE_AFTER).or(fitting.next_back())
         };
         let mailbox = match find(traffic) {
-            // A broker of release 0.6 has no connection for calls.
+            // A broker of release 0.6 has no connection for calls, and a migration must find out that it runs.
             None if traffic == Traffic::Calls => find(Traffic::Heartbeats),
             found => found,
         };

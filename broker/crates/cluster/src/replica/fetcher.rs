@@ -292,12 +292,12 @@ impl LeaderFetcher {
                     fetchable.positions.insert(*key, position);
                     None
                 }
-                Ok(Some((position, durable_end))) if self.may_fetch_unsynced() => {
+                Ok(Some((position, durable_end))) => {
                     fetchable.positions.insert(*key, position);
                     fetchable.syncing.push(SyncingPartition { topic_id: key.0, partition: key.1, durable_end });
                     next_report.or(Some(now))
                 }
-                Ok(_) => partition.fetch_paused_until().filter(|at| *at > now).or(next_report),
+                Ok(None) => partition.fetch_paused_until().filter(|at| *at > now).or(next_report),
                 Err(WouldBlock) => Some(now + MIN_BACKOFF),
             };
             fetchable.resumes = fetchable.resumes.into_iter().chain(resumes).min();

@@ -7,7 +7,6 @@ use bytes::Bytes;
 use futures_util::TryStreamExt;
 use goatq_controller::decide::remote::{STORE_SUBJECT, SwapStoreAnnotation};
 use goatq_controller::decide::undelete::PurgeTopics;
-use goatq_controller::format::Gate;
 use goatq_controller::planted::Planted;
 use goatq_objects::{Key, Layout};
 use tokio::time::{sleep, timeout};
@@ -54,10 +53,6 @@ fn encode(ledger: &Ledger) -> Option<String> {
 }
 
 impl Tiering {
-    pub(super) fn has_claims(&self) -> bool {
-        self.controller.image().features.allows(Gate::Annotations)
-    }
-
     pub(super) fn layout(&self) -> Layout {
         Layout::tiered(&self.applied.image().cluster_id)
     }
@@ -97,12 +92,7 @@ impl Tiering {
 
     /// Waits until this node has applied all that the controller has committed, and returns the ledger.
     pub(super) async fn catch_up(&self) -> Result<Ledger> {
-        if self.has_claims() {
-            return parse(self.swap(LEDGER_KEY, None, None).await?.as_deref());
-        }
-        self.controller.submit(PurgeTopics::default()).await?;
-        self.applied.wait_for(self.controller.image().applied_index).await;
-        self.local_ledger()
+        parse(self.swap(LEDGER_KEY, None, None).await?.as_deref())
     }
 
     fn claims_folder(&self) -> Key {
@@ -137,10 +127,6 @@ impl Tiering {
 
     /// Lists the claims and judges the store. Asks the controller only if something is amiss.
     async fn inspect(&self) -> Result<(Verdict, Ledger, Listing)> {
-        if !self.has_claims() {
-            let verdict = if self.has_own_objects().await? { Verdict::Owned } else { Verdict::Unknown };
-            return Ok((verdict, Ledger::default(), Listing::default()));
-        }
         let before = self.local_ledger()?;
         let listing = self.list_claims().await?;
         let mut after = self.local_ledger()?;
@@ -209,13 +195,13 @@ impl Tiering {
     pub(super) fn is_quiet(&self, ledger: &Ledger) -> bool {
         let after_start = self.state.ownership.lock().quiet_until.unwrap_or(u64::MAX);
         let after_takeover = if ledger.settled > 0 { ledger.settled.saturating_add(self.quiet_renewals()) } else { 0 };
-        self.has_claims() && !self.ignores_rivals() && ledger.confirmed_number() < after_start.max(after_takeover)
+        !self.ignores_rivals() && ledger.confirmed_number() < after_start.max(after_takeover)
     }
 
     /// Returns the offset below which a replica may delete its copy of a remote log that ends at `end`. An older copy of
     /// the metadata would take those objects for orphans, so a claim that it does not know must be in the store first.
     pub(super) fn covered_end(&self, covered: &mut Covered, end: i64) -> Result<i64> {
-        if !self.has_claims() || self.ignores_rivals() {
+        if self.ignores_rivals() {
             return Ok(end);
         }
         let ledger = self.local_ledger()?;
@@ -247,7 +233,7 @@ impl Tiering {
 
     async fn tend(&self, last_seen: &mut Option<Claim>) -> Result<()> {
         let has_manifests = || self.applied.image().topics.remote_logs().iter().next().is_some();
-        if self.has_claims() && self.state.ownership.lock().quiet_until.is_none() {
+        if self.state.ownership.lock().quiet_until.is_none() {
             let ledger = self.catch_up().await?;
             let until = if has_manifests() { ledger.highest().saturating_add(self.quiet_renewals()) } else { 0 };
             self.state.ownership.lock().quiet_until = Some(until);
@@ -265,7 +251,6 @@ impl Tiering {
             self.state.ownership.lock().verdict = Some(verdict);
         }
         match verdict {
-            _ if !self.has_claims() => {}
             Verdict::Displaced(number) if listing.disputes.is_empty() => self.put_name(dispute_name(number)).await?,
             Verdict::Unclaimed => *last_seen = self.renew(ledger).await?.confirmed,
             Verdict::Owned | Verdict::Disputed => {

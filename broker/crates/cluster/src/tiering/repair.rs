@@ -16,7 +16,8 @@ impl Tiering {
     /// Returns whether this node had what the repair needs.
     pub(super) async fn repair(&self, task: &ReplicaTask, remote: &RemoteLog, entry: &RemoteEntry) -> Result<bool> {
         if entry.level > 0 {
-            return Ok(remote.rebuild_page(*entry, self.has_claims()).await?);
+            remote.rebuild_page(*entry).await?;
+            return Ok(true);
         }
         let partition = &task.partition;
         let offsets = entry.base_offset.max(partition.log_start_offset())..entry.end_offset;
@@ -25,8 +26,7 @@ impl Tiering {
             remote.epoch_at(offsets.end - 1).is_some_and(|epoch| partition.epoch_at(offsets.end - 1) != Some(epoch));
         let has_records =
             partition.local_start_offset() <= offsets.start && offsets.end <= partition.last_stable_offset();
-        // Older releases do not look for replacements.
-        if !has_records || has_diverged || offsets.is_empty() || !self.has_claims() {
+        if !has_records || has_diverged || offsets.is_empty() {
             return Ok(false);
         }
         let _permit = self.state.uploads.acquire().await;

@@ -25,6 +25,9 @@ keys! { pub(super) KEYS:
     "controller.quorum.auto.join.enable" Boolean Some("false"), Low ReadOnly Any, Honoured
         "Whether an observer controller automatically becomes a voter once it has caught up with the metadata \
          log (KIP-1186).";
+    "format.migration.lost.voters" List Some(""), Low ReadOnly Any, Honoured
+        "The ids of voters that are gone for good. A cluster below format level 5 then raises its level without waiting \
+         for them. It is enough to set this on one running voter.";
     "controller.quorum.bootstrap.servers" List Some(""), High ReadOnly Any, Honoured
         "Controller addresses (host:port) used to discover the quorum; one reachable controller is enough. A \
          controller that sets this without controller.quorum.voters joins as an observer and can be promoted to \

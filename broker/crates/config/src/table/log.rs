@@ -66,7 +66,7 @@ keys! { pub(super) KEYS:
          with many partitions, but a start after a crash takes longer.";
     "log.journal.dir" Text None, Medium ReadOnly Any, Honoured
         "Directory on another disk for the journals; each is in its log directory when unset. After a crash, a log \
-         directory does not open without its journal. Needs format level 4.";
+         directory does not open without its journal.";
     "log.message.timestamp.after.max.ms" Long Some("3600000"), Medium Cluster AtLeast(0), Honoured
         "How far a record's timestamp may be ahead of the broker's clock. Applies only to CreateTime.";
     "log.message.timestamp.before.max.ms" Long Some("9223372036854775807"), Medium Cluster AtLeast(0), Honoured

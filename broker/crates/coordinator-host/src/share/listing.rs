@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use goatq_config::queue::TopicQueue;
-use goatq_controller::format::Gate;
 use goatq_coordinator::share::state::ShareKey;
 use goatq_rpc::list_share_partitions::{
     ListSharePartitionsRequest, ListSharePartitionsResponse, ListedSharePartition, VERSION,
@@ -20,14 +19,12 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_BYTES: usize = 8 << 20;
 
 impl ShareCoordinator {
-    /// Returns the share partitions that this node leads and, from format level 3, those of the queue topics that it
-    /// follows. Also returns whether every coordinator has listed all of its own, as far as the level can tell.
+    /// Returns the share partitions that this node leads and those of the queue topics that it
+    /// follows. Also returns whether every coordinator has listed all of its own.
     pub async fn list_hosted(&self) -> (Vec<ListedSharePartition>, bool) {
         let image = self.placement.images.borrow().clone();
-        let follows = image.features.allows(Gate::KeptJobs);
-        let request = ListSharePartitionsRequest { leader: self.placement.node_id, follows };
-        let topic = image.topics.by_name(self.placement.topic.name()).filter(|_| image.features.allows(Gate::Queues));
-        let Some(topic) = topic else { return (Vec::new(), true) };
+        let request = ListSharePartitionsRequest { leader: self.placement.node_id, follows: true };
+        let Some(topic) = image.topics.by_name(self.placement.topic.name()) else { return (Vec::new(), true) };
         let others: BTreeSet<i32> =
             topic.partitions.iter().map(|shard| shard.leader).filter(|id| *id >= 0 && *id != request.leader).collect();
         let responses =
@@ -35,7 +32,7 @@ impl ShareCoordinator {
                 .await;
         let responses: Vec<_> = responses.into_iter().flatten().flatten().chain([self.list_local(&request)]).collect();
         let shards: BTreeSet<_> = responses.iter().flat_map(|response| &response.shards).collect();
-        let is_complete = !follows || shards.len() == topic.partitions.len();
+        let is_complete = shards.len() == topic.partitions.len();
         (responses.into_iter().flat_map(|response| response.partitions).collect(), is_complete)
     }
 

@@ -5,7 +5,6 @@ use std::net::SocketAddr;
 use goatq_auth::audit::Actor;
 use goatq_auth::authorizer::{CLUSTER, PrincipalContext};
 use goatq_config::schemas::SUBJECT_ACL_PREFIX;
-use goatq_controller::format::Gate;
 use goatq_controller::image::{AclOperation, ResourceType};
 use goatq_registry::{Access, Change, Context, Operation, Outcome, Record, Request, Response};
 use goatq_runtime::resources::Holder;
@@ -80,14 +79,6 @@ impl Schemas {
         if let Some((operation, subject)) = &outcome.denied {
             let (kind, name) = resource(subject.as_deref());
             self.parts.audit.denied(caller.actor(), format_args!("{operation:?}"), format_args!("{kind:?}:{name}"));
-        }
-        if !image.features.allows(Gate::LargeSchemas) && outcome.records.iter().any(Record::adds_large_schema) {
-            let message = format!(
-                "A schema of more than 1 MiB without its comments needs format level {level}; raise it \
-                 with `goatq cluster upgrade`",
-                level = Gate::LargeSchemas.level()
-            );
-            return Response::error(TOO_LARGE, message).into();
         }
         if !outcome.records.is_empty()
             && let Err(error) = self.admit_change(&snapshot.registry, &outcome.records)

@@ -24,7 +24,7 @@ const READS: usize = 5;
 #[serde(untagged)]
 pub(super) enum Page {
     Original(Vec<RemoteEntry>),
-    /// Needs format level 3.
+    ///
     Rebuilt {
         replaces: RemoteEntry,
         entries: Vec<RemoteEntry>,
@@ -47,18 +47,17 @@ pub fn is_gap(entry: &RemoteEntry) -> bool {
 }
 
 impl RemoteLog {
-    /// Writes a page again. Returns `false` if that would need gaps, and they are not allowed.
-    pub async fn rebuild_page(&self, page: RemoteEntry, allows_gaps: bool) -> Result<bool> {
+    /// Writes a page again. It has gaps where objects are missing.
+    pub async fn rebuild_page(&self, page: RemoteEntry) -> Result<()> {
         let mut candidates = self.candidates(page).await?;
         candidates.sort_by_key(|entry| (entry.base_offset, entry.id));
         candidates.dedup_by_key(|entry| entry.id);
         let document = match choose(&candidates, page) {
             Some(entries) => Page::Original(entries),
-            None if !allows_gaps => return Ok(false),
             None => Page::Rebuilt { replaces: page, entries: with_gaps(&candidates, page, self.manifest.start_offset) },
         };
         self.store.bucket().await?.put_document(&self.key(&page), &document).await?;
-        self.read_page(page).await.map(|_| true)
+        self.read_page(page).await.map(drop)
     }
 
     /// Returns an entry for each readable object of the next lower level within a page's offsets.

@@ -64,7 +64,7 @@ impl Attempt {
     }
 
     /// Writes the attempt of `run` records, or without `run` that of one record as format level 2 does.
-    pub(super) fn encode(&self, position: u16, run: Option<u16>, out: &mut Vec<u8>) {
+    pub(super) fn encode(&self, position: u16, run: u16, out: &mut Vec<u8>) {
         let (phase, time_ms, terms) = match self.phase {
             Phase::Retry(retry_ms) => (0, retry_ms, None),
             Phase::Locked(terms) => (1, terms.map_or(0, |terms| terms.until_ms), Some(terms)),
@@ -72,9 +72,8 @@ impl Attempt {
         };
         out.put_u16(position);
         out.put_i16(self.deliveries);
-        out.put_u8(phase | run.map_or(0, |_| RUN | if self.is_suspect { SUSPECT } else { 0 }));
+        out.put_u8(phase | RUN | if self.is_suspect { SUSPECT } else { 0 });
         out.put_i64(time_ms);
-        let Some(run) = run else { return };
         out.put_u16(run);
         if let Some(terms) = terms {
             out.put_u64(terms.map_or(0, |terms| terms.holder.0));

@@ -262,15 +262,7 @@ impl Scheduler {
         }
     }
 
-    /// Handles a worker that has lost its connection. It may still be working, so its durable locks last.
-    pub(crate) fn on_disconnect(&mut self, holder: Holder, now: Now) {
-        self.deactivate(holder);
-        if !self.rules.has_durable_locks() {
-            self.abandon(|lock| lock.holder == Some(holder), now);
-        }
-    }
-
-    /// Ends a worker's time as the single active consumer.
+    /// Ends a worker's time as the single active consumer. Its locks last, because it may still be working.
     pub(crate) fn deactivate(&mut self, holder: Holder) {
         self.events.available |= self.active.take_if(|(active, _)| *active == holder).is_some();
     }
@@ -320,12 +312,10 @@ impl Scheduler {
         let since = now.monotonic;
         let until = since.saturating_add(duration);
         self.add_lock(offset, Lock { holder: Some(holder), since, until, deliveries, was_returned });
-        if self.rules.has_durable_locks() {
-            let duration_ms = u32::try_from(duration.as_millis()).unwrap_or(u32::MAX);
-            let until_ms = now.wall_ms.saturating_add(duration_ms.into());
-            let phase = Phase::Locked(Some(Terms { holder, broker: self.rules.broker, until_ms, duration_ms }));
-            self.ledger.set(offset, Attempt { deliveries, is_suspect: self.is_suspect(offset), phase });
-        }
+        let duration_ms = u32::try_from(duration.as_millis()).unwrap_or(u32::MAX);
+        let until_ms = now.wall_ms.saturating_add(duration_ms.into());
+        let phase = Phase::Locked(Some(Terms { holder, broker: self.rules.broker, until_ms, duration_ms }));
+        self.ledger.set(offset, Attempt { deliveries, is_suspect: self.is_suspect(offset), phase });
     }
 
     fn add_lock(&mut self, offset: i64, lock: Lock) {

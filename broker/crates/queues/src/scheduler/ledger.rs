@@ -269,8 +269,8 @@ impl Ledger {
         !self.dirty.is_empty() || self.written_end != self.end()
     }
 
-    /// Returns the next write, in the format of level 3 with `has_runs`. The caller has one in flight at a time.
-    pub(crate) fn next_write(&mut self, has_runs: bool) -> QueueChange {
+    /// Returns the next write. The caller has one in flight at a time.
+    pub(crate) fn next_write(&mut self) -> QueueChange {
         self.head.sequence += 1;
         self.written_end = self.end();
         let start_offset = self.next_unfinished(0).unwrap_or(self.end());
@@ -280,7 +280,7 @@ impl Ledger {
             head: self.head,
             start_offset,
             delivery_complete_count: i32::try_from(self.end() - start_offset - self.unfinished).unwrap_or(i32::MAX),
-            pages: dirty.map(|number| QueuePage { number, data: self.encode(number, has_runs) }).collect(),
+            pages: dirty.map(|number| QueuePage { number, data: self.encode(number) }).collect(),
         }
     }
 
@@ -289,18 +289,16 @@ impl Ledger {
         self.dirty.extend(change.pages.iter().map(|page| page.number));
     }
 
-    fn encode(&self, number: i64, has_runs: bool) -> Bytes {
+    fn encode(&self, number: i64) -> Bytes {
         let mut data = Vec::new();
         self.pages.get(&number).into_iter().flatten().for_each(|word| data.put_u64(*word));
         let mut attempts = self.attempts.range(number * PAGE..(number + 1) * PAGE).peekable();
         while let Some((offset, attempt)) = attempts.next() {
             let mut run = 1;
-            while has_runs
-                && attempts.next_if(|(at, next)| **at == offset + i64::from(run) && *next == attempt).is_some()
-            {
+            while attempts.next_if(|(at, next)| **at == offset + i64::from(run) && *next == attempt).is_some() {
                 run += 1;
             }
-            attempt.encode((offset % PAGE) as u16, has_runs.then_some(run), &mut data);
+            attempt.encode((offset % PAGE) as u16, run, &mut data);
         }
         data.into()
     }

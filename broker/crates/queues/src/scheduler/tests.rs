@@ -133,7 +133,7 @@ fn a_key_stays_locked_across_a_lost_connection_and_a_fail_over() {
     queue.produce(&["key=x", "key=x goatq-priority=9", "key=y", "key=y", "", ""]);
     assert_eq!(queue.fetch("b", 9), [0, 2, 4, 5]);
     queue.ack("b", &[2, 4, 5], ACCEPT).unwrap();
-    queue.scheduler.on_disconnect(Holder::of("b"), queue.now);
+    queue.scheduler.deactivate(Holder::of("b"));
     queue.fail_over();
     queue.advance(LOCK_MS - 1);
     assert_eq!(queue.drain(), [3]);

@@ -9,6 +9,8 @@ use tokio::sync::watch;
 
 /// The check of the memory pools. Its problems name users.
 pub const MEMORY_CHECK: &str = "memory";
+/// The check that reports a pending migration of the format level.
+pub const FORMAT_CHECK: &str = "format";
 
 /// The lifecycle phase of a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -113,7 +115,7 @@ impl Health {
         for (check, problems) in self.problems.lock().iter().filter(|(_, problems)| !problems.is_empty()) {
             match *check {
                 MEMORY_CHECK => {}
-                "clocks" | "descriptors" | "disks" | "quorum" | "replication" => {
+                FORMAT_CHECK | "clocks" | "descriptors" | "disks" | "quorum" | "replication" => {
                     texts.extend(problems.iter().map(|problem| problem.text.clone()));
                 }
                 _ => texts.push(format!("{check}; `goatq cluster doctor` has the details")),

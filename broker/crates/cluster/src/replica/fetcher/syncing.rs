@@ -9,7 +9,6 @@
 
 use std::time::Duration;
 
-use goatq_controller::format::Gate;
 use goatq_partition::Partition;
 use goatq_protocol::PartitionId;
 use tokio::time::Instant;
@@ -47,9 +46,6 @@ impl LeaderFetcher {
         if !partition.has_undurable() || !partition.can_sync(self.parts.clock.monotonic()) {
             return None;
         }
-        if !self.may_fetch_unsynced() {
-            return Some(i64::MAX);
-        }
         let end = self.requested_offset(key);
         // The backlog of a replica outside the ISR would take all the memory from those for which producers wait.
         let lacks_room = || !partition.is_in_isr() || partition.lacks_room(0);
@@ -59,11 +55,6 @@ impl LeaderFetcher {
     /// Returns where a partition's log ended before the last response.
     fn requested_offset(&self, key: &PartitionId) -> i64 {
         self.session.requested(*key).map_or(0, |position| position.offset)
-    }
-
-    /// Below this format level, a leader may take every fetch offset for synced.
-    pub(super) fn may_fetch_unsynced(&self) -> bool {
-        self.parts.applied.image().features.allows(Gate::FetchAhead)
     }
 
     /// Returns when the leader must respond, so that another request can report a partition's sync.

@@ -47,7 +47,6 @@ pub(super) fn rules(configs: &str) -> QueueRules {
         group: GroupQueue::build(&overrides),
         topic: Some(TopicQueue::default()),
         lookahead: lookahead_records(Some(&overrides)),
-        is_keeping_level: true,
         is_registered: true,
         broker: 1,
     }

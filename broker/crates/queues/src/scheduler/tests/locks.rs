@@ -12,7 +12,7 @@ fn a_lock_outlives_its_connection_its_leader_and_a_shorter_setting() {
     let mut queue = Fixture::new("");
     queue.produce(&["", ""]);
     assert_eq!(queue.fetch("a", 2), [0, 1]);
-    queue.scheduler.on_disconnect(Holder::of("a"), queue.now);
+    queue.scheduler.deactivate(Holder::of("a"));
     let mut shorter = rules("queue.filter=!skip");
     shorter.share.lock /= 10;
     queue.scheduler.set_rules(shorter);
@@ -34,16 +34,6 @@ fn another_broker_returns_a_job_to_its_holder_as_the_same_delivery() {
     queue.fail_over();
     assert_eq!([queue.fetch("b", 1), queue.fetch("a", 1), queue.fetch("a", 1)], [vec![], vec![0], vec![]]);
     assert_eq!(queue.scheduler.ledger.deliveries(0), 1);
-}
-
-#[test]
-fn format_level_2_stores_no_lock_of_an_unordered_queue() {
-    let mut queue = Fixture::new("");
-    queue.scheduler.set_rules(QueueRules { is_keeping_level: false, ..rules("") });
-    queue.produce(&[""; 3]);
-    assert_eq!(queue.fetch("a", 3), [0, 1, 2]);
-    queue.ack("a", &[0, 1], RELEASE).unwrap();
-    assert_eq!(queue.scheduler.next_write().pages[0].data.len(), 128 + 2 * 13);
 }
 
 #[test]
