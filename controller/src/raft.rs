@@ -45,6 +45,7 @@ openraft::declare_raft_types!(
         Node = QuorumNode,
         Term = u64,
         LeaderId = LeaderId<u64, u64>,
+        MembershipEdit = membership::JointChange,
 );
 
 /// Term and index of an entry.

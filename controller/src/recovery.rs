@@ -147,7 +147,7 @@ impl Survivor {
 
     /// The voters of the quorum, and those that are waiting to regain their votes.
     pub fn voters(&self) -> BTreeSet<i32> {
-        let pending = self.membership.learner_ids().filter(|id| is_pending_voter(&self.membership, *id));
+        let pending = self.membership.non_write_voter_ids().filter(|id| is_pending_voter(&self.membership, *id));
         self.membership.voter_ids().chain(pending).filter_map(|id| i32::try_from(id).ok()).collect()
     }
 

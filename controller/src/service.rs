@@ -19,7 +19,7 @@ use goatq_storage::io::Disk;
 use goatq_storage::log::{Log, LogResources};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::metrics::RaftServerMetrics;
-use openraft::raft::{AppendEntriesResponse, VoteResponse};
+use openraft::{Snapshot, raft::VoteResponse};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::{
@@ -40,7 +40,7 @@ use crate::{
         MetadataRaft,
         admission::Refusal,
         guard::HistoryGuard,
-        network::{Members, NoTransport, QuorumRequest, QuorumResponse, QuorumTransport},
+        network::{AppendResponse, Members, NoTransport, QuorumRequest, QuorumResponse, QuorumTransport},
         state_machine::StateMachine,
     },
 };
@@ -182,8 +182,7 @@ pub struct QuorumTiming {
 }
 
 impl QuorumTiming {
-    /// Timing for a single-node quorum. No follower needs heartbeats, so timers fire rarely (a tick is a fifth of a
-    /// heartbeat).
+    /// Timing for a single-node quorum. No follower needs heartbeats, so timers fire rarely.
     pub const ALONE: QuorumTiming = QuorumTiming {
         heartbeat: Duration::from_secs(20),
         election_timeout: Duration::from_secs(60),
@@ -507,25 +506,32 @@ impl Controller {
                 QuorumRequest::Append(request) => {
                     self.record_leader_contact(Some(request.vote.leader_id().voted_for));
                     let committed = request.leader_commit;
-                    let response = raft.append_entries(request).await.map_err(|_| SubmitError::Stopped)?;
-                    if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
+                    let response = raft.append_entries(request).await.map_err(|_| SubmitError::Stopped)?.into();
+                    if !matches!(response, AppendResponse::HigherVote(_)) {
                         self.on_leader_contact(committed);
                     }
                     QuorumResponse::Append(response)
                 }
-                QuorumRequest::Vote(request) | QuorumRequest::PreVote(request)
+                QuorumRequest::Vote { request, .. } | QuorumRequest::PreVote(request)
                     if !self.running.guard.elections.lock().may_vote_for(&request) =>
                 {
                     QuorumResponse::Vote(VoteResponse::new(self.running.server_metrics().vote, None, false))
                 }
-                QuorumRequest::Vote(request) => {
+                QuorumRequest::Vote { mut request, is_transfer } => {
+                    if is_transfer {
+                        // Raft ends only the lease of the leader that is named here. A delayed request deposes no newer
+                        // leader, because its term is not higher.
+                        let own_vote = raft.with_raft_state(|state| *state.vote_ref());
+                        request.leadership_transfer_from = Some(own_vote.await.map_err(stopped)?);
+                    }
                     QuorumResponse::Vote(raft.vote(request).await.map_err(|_| SubmitError::Stopped)?)
                 }
                 QuorumRequest::PreVote(request) => {
                     QuorumResponse::Vote(raft.pre_vote(request).await.map_err(|_| SubmitError::Stopped)?)
                 }
                 QuorumRequest::Snapshot { vote, meta, data } => {
-                    QuorumResponse::Snapshot(self.install_snapshot(vote, meta, data).await?)
+                    let snapshot = Snapshot { meta, snapshot: data };
+                    QuorumResponse::Snapshot(raft.install_full_snapshot(vote, snapshot).await.map_err(stopped)?)
                 }
                 QuorumRequest::TransferLeader(request) => {
                     QuorumResponse::TransferLeader(raft.handle_transfer_leader(request).await.map_err(stopped)?)

@@ -83,7 +83,7 @@ pub fn admit(membership: &Membership, id: i32, node: &QuorumNode) -> Result<Admi
         return Err(Refusal::ForeignDisk { node: id, directory, other: to_node_id(*other) });
     }
     let Some(known) = membership.get_node(&raft_id) else {
-        let has_capacity = membership.learner_ids().count() < MAX_LEARNERS;
+        let has_capacity = membership.non_write_voter_ids().count() < MAX_LEARNERS;
         return if has_capacity { Ok(Admission::Add) } else { Err(Refusal::TooMany) };
     };
     let is_voter = membership.voter_ids().any(|voter| voter == raft_id);

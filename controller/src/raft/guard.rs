@@ -148,6 +148,11 @@ impl HistoryGuard {
             return Err(follower.error("the local metadata log is empty"));
         }
         let Some(index) = divergence(&ours, &theirs) else { return Ok(()) };
+        // Raft lets a deposed leader's requests finish. Its successor may have truncated the log that was compared.
+        let saved = self.log.clone().read_vote().await.map_err(|error| follower.error(error))?;
+        if saved.is_none_or(|saved| saved.leader_id != vote.leader_id) {
+            return Err(follower.error("this node no longer leads"));
+        }
         let notice = LogDiverged { leader: vote.leader_id.voted_for, index };
         if follower.call(LOG_DIVERGED, &notice).await? == Some(true) {
             tracing::error!(

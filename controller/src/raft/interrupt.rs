@@ -4,7 +4,7 @@
 //! because Raft purges no entry that it is trying to send. But the read runs while the stream is polled, so the stream
 //! can drop it and fail like a broken connection. Raft then retries, and sends a snapshot after the repair.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use futures_util::stream::{self, BoxStream, StreamExt};
 use openraft::{
@@ -14,9 +14,6 @@ use openraft::{
 use tokio::sync::Notify;
 
 use super::MetadataRaft;
-
-/// Openraft's own backoff comes after the read, so it does not space reads that fail.
-const BACKOFF: Duration = Duration::from_millis(100);
 
 type Responses<'a, T> = BoxStream<'a, Result<T, RPCError<MetadataRaft>>>;
 
@@ -45,7 +42,6 @@ pub(super) fn interruptible<'a, T: Send + 'a>(responses: Responses<'a, T>) -> Re
 /// Ends the stream that polls the caller. Returns only if there is none.
 pub(super) async fn interrupt_stream() {
     if let Ok(interrupt) = INTERRUPT.try_with(Arc::clone) {
-        tokio::time::sleep(BACKOFF).await;
         interrupt.notify_one();
         std::future::pending().await
     }
@@ -62,7 +58,7 @@ mod tests {
                 if index == unreadable {
                     interrupt_stream().await;
                 }
-                tokio::time::sleep(BACKOFF).await;
+                tokio::task::yield_now().await;
                 Ok(index)
             });
             interruptible(responses.boxed()).map(Result::ok).collect::<Vec<_>>()

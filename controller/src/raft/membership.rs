@@ -1,11 +1,19 @@
 //! Quorum membership and its encoding in entries and snapshots.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    convert::Infallible,
+    fmt,
+};
 
 use bytes::Bytes;
 use goatq_protocol::{
     Uuid,
     wire::{DecodeError, EncodeError, Message, Versioned},
+};
+use openraft::{
+    ChangeMembers,
+    membership::{RaftMembership, RaftMembershipEdit, errors::MembershipError},
 };
 use serde::{Deserialize, Serialize};
 
@@ -22,6 +30,30 @@ pub struct QuorumNode {
     pub directory_id: Uuid,
     /// The controller listener endpoints.
     pub endpoints: Vec<Endpoint>,
+}
+
+/// A change of the membership that takes new voters only as far as a joint configuration. Any further change of the
+/// voters, also an empty one, ends that.
+///
+/// Openraft would add or remove one voter in a single step. One of two voters could then commit without the other,
+/// which would go on telling a damaged node that it has every committed entry.
+#[derive(Debug)]
+pub struct JointChange(pub ChangeMembers<u64, QuorumNode>);
+
+impl fmt::Display for JointChange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+impl RaftMembershipEdit<Membership> for JointChange {
+    type Error = Infallible;
+
+    fn apply(self, current: &Membership, retain: bool) -> Result<Membership, MembershipError<u64, Infallible>> {
+        let goal = self.0.apply(current, retain)?;
+        let has_new_voters = goal.get_joint_config().last() != current.get_joint_config().last();
+        Ok(if has_new_voters { current.joint_with(&goal) } else { goal })
+    }
 }
 
 /// Why a membership could not be decoded.

@@ -93,7 +93,7 @@ impl Limits {
             QuorumRequest::Append(append) => self.may_follow(append.vote.leader_id.term),
             QuorumRequest::Snapshot { vote, .. } => self.may_follow(vote.leader_id.term),
             QuorumRequest::TransferLeader(_) => self.may_lead(),
-            QuorumRequest::Vote(_) | QuorumRequest::PreVote(_) | QuorumRequest::Call(_) => true,
+            QuorumRequest::Vote { .. } | QuorumRequest::PreVote(_) | QuorumRequest::Call(_) => true,
         }
     }
 

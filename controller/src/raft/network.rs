@@ -14,7 +14,7 @@ use openraft::{
     errors::{RPCError, ReplicationClosed, StreamingError, Unreachable},
     network::{RPCOption, stream_append_sequential},
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
+        AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
         TransferLeaderResponse, VoteRequest, VoteResponse,
     },
     type_config::alias::{SnapshotOf, VoteOf},
@@ -47,7 +47,12 @@ pub enum QuorumRequest {
     /// Appends entries, or acts as a leader heartbeat if there are none.
     Append(AppendEntriesRequest<MetadataRaft>),
     /// Requests a vote for the sender.
-    Vote(VoteRequest<MetadataRaft>),
+    Vote {
+        /// The request. The wire does not carry its `leadership_transfer_from`.
+        request: VoteRequest<MetadataRaft>,
+        /// Whether the sender takes over from the leader, so that the receiver need not wait for the lease to end.
+        is_transfer: bool,
+    },
     /// Checks whether the receiver would vote for the sender.
     PreVote(VoteRequest<MetadataRaft>),
     /// Installs a snapshot in place of purged entries.
@@ -104,11 +109,32 @@ pub struct CallResponse {
     pub applied: i64,
 }
 
+/// A node's response to an append.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AppendResponse {
+    /// Its log is durable up to the end of the request.
+    Accepted,
+    /// Its log lacks the entry that precedes the request.
+    Conflict,
+    /// It has this vote, which the sender's does not replace.
+    HigherVote(Vote),
+}
+
+impl From<AppendResult<MetadataRaft>> for AppendResponse {
+    fn from(result: AppendResult<MetadataRaft>) -> Self {
+        match result {
+            Ok(_) => Self::Accepted,
+            Err(AppendError::Conflict { .. }) => Self::Conflict,
+            Err(AppendError::HigherVote(vote)) => Self::HigherVote(vote),
+        }
+    }
+}
+
 /// A response from a quorum node.
 #[derive(Debug)]
 pub enum QuorumResponse {
     /// Response to [`QuorumRequest::Append`].
-    Append(AppendEntriesResponse<MetadataRaft>),
+    Append(AppendResponse),
     /// Response to [`QuorumRequest::Vote`] and [`QuorumRequest::PreVote`].
     Vote(VoteResponse<MetadataRaft>),
     /// Response to [`QuorumRequest::Snapshot`].
@@ -181,8 +207,7 @@ impl QuorumTransport for NoTransport {
     }
 }
 
-/// The quorum nodes according to the applied log. Needed because openraft may keep using the address that a node had
-/// when replication began.
+/// The quorum nodes according to the applied log.
 #[derive(Clone, Debug, Default)]
 pub struct Members {
     nodes: Arc<RwLock<BTreeMap<u64, QuorumNode>>>,
@@ -326,7 +351,7 @@ impl RaftNetworkV2<MetadataRaft> for Peer {
         &'s mut self,
         input: S,
         option: RPCOption,
-    ) -> BoxFuture<'s, Rpc<BoxStream<'s, Rpc<StreamAppendResult<MetadataRaft>>>>>
+    ) -> BoxFuture<'s, Rpc<BoxStream<'s, Rpc<AppendResult<MetadataRaft>>>>>
     where
         S: Stream<Item = AppendEntriesRequest<MetadataRaft>> + OptionalSend + Unpin + 'static,
     {
@@ -337,26 +362,28 @@ impl RaftNetworkV2<MetadataRaft> for Peer {
         &mut self,
         mut rpc: AppendEntriesRequest<MetadataRaft>,
         option: RPCOption,
-    ) -> Rpc<AppendEntriesResponse<MetadataRaft>> {
+    ) -> Rpc<AppendResult<MetadataRaft>> {
         self.verify(rpc.vote, rpc.leader_commit, APPEND_BASE_TIMEOUT.max(option.soft_ttl())).await?;
-        let kept = entries_within(&rpc.entries, APPEND_BYTES);
-        let partial = kept < rpc.entries.len();
-        rpc.entries.truncate(kept);
-        let last = rpc.entries.last().map(|entry| entry.log_id);
+        rpc.entries.truncate(entries_within(&rpc.entries, APPEND_BYTES));
+        let previous = rpc.prev_log_id;
+        let last = rpc.last_log_id();
         let deadline = append_timeout(&rpc.entries, option.soft_ttl());
         match self.call(QuorumRequest::Append(rpc), deadline).await {
-            Ok(QuorumResponse::Append(AppendEntriesResponse::Success)) if partial => {
-                Ok(AppendEntriesResponse::PartialSuccess(last))
+            Ok(QuorumResponse::Append(AppendResponse::Accepted)) => Ok(Ok(last)),
+            Ok(QuorumResponse::Append(AppendResponse::Conflict)) => {
+                let log_id = previous.ok_or_else(unexpected_response)?;
+                Ok(Err(AppendError::Conflict { log_id, hint: None }))
             }
-            Ok(QuorumResponse::Append(response)) => Ok(response),
+            Ok(QuorumResponse::Append(AppendResponse::HigherVote(vote))) => Ok(Err(AppendError::HigherVote(vote))),
             Ok(_) => Err(unexpected_response().into()),
             Err(error) => Err(unreachable(&error).into()),
         }
     }
 
-    async fn vote(&mut self, rpc: VoteRequest<MetadataRaft>, option: RPCOption) -> Rpc<VoteResponse<MetadataRaft>> {
+    async fn vote(&mut self, mut rpc: VoteRequest<MetadataRaft>, option: RPCOption) -> Rpc<VoteResponse<MetadataRaft>> {
         self.check_campaign(&rpc)?;
-        match self.call(QuorumRequest::Vote(rpc), option.hard_ttl()).await {
+        let is_transfer = rpc.leadership_transfer_from.take().is_some();
+        match self.call(QuorumRequest::Vote { request: rpc, is_transfer }, option.hard_ttl()).await {
             Ok(QuorumResponse::Vote(response)) => Ok(response),
             Ok(_) => Err(unexpected_response().into()),
             Err(error) => Err(unreachable(&error).into()),
@@ -367,11 +394,7 @@ impl RaftNetworkV2<MetadataRaft> for Peer {
         // A pre-vote binds nobody, so its term is not limited. A node that lost its vote raises its term this way.
         self.check_campaign(&VoteRequest::new(Vote::new(u64::MAX, rpc.vote.leader_id.voted_for), rpc.last_log_id))?;
         match self.call(QuorumRequest::PreVote(rpc), option.hard_ttl()).await {
-            Ok(QuorumResponse::Vote(mut response)) => {
-                // Openraft takes the committed form of this node's own vote for a newer one, and abandons the round.
-                response.vote.committed = false;
-                Ok(response)
-            }
+            Ok(QuorumResponse::Vote(response)) => Ok(response),
             Ok(_) => Err(unexpected_response().into()),
             Err(error) => Err(unreachable(&error).into()),
         }

@@ -9,8 +9,7 @@ use goatq_protocol::{
     wire::{DecodeError, EncodeError, Versioned},
 };
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderError, TransferLeaderRequest,
-    VoteRequest, VoteResponse,
+    AppendEntriesRequest, SnapshotResponse, TransferLeaderError, TransferLeaderRequest, VoteRequest, VoteResponse,
 };
 
 use super::{
@@ -18,7 +17,7 @@ use super::{
     entry::{self, EntryError},
     log_id,
     membership::{self, MembershipFault},
-    network::{CallResponse, LeaderCall, QuorumRequest, QuorumResponse},
+    network::{AppendResponse, CallResponse, LeaderCall, QuorumRequest, QuorumResponse},
     pieces::{Piece, PieceResponse},
 };
 
@@ -166,8 +165,8 @@ pub fn encode_request(request: &QuorumRequest) -> Result<(RequestKind, Bytes), W
             };
             (RequestKind::Append, value.to_bytes(0)?)
         }
-        QuorumRequest::Vote(request) => (RequestKind::Vote, encode_vote(request)?),
-        QuorumRequest::PreVote(request) => (RequestKind::PreVote, encode_vote(request)?),
+        QuorumRequest::Vote { request, is_transfer } => (RequestKind::Vote, encode_vote(request, *is_transfer)?),
+        QuorumRequest::PreVote(request) => (RequestKind::PreVote, encode_vote(request, false)?),
         QuorumRequest::Snapshot { .. } => return Err(WireFault::Invalid("a snapshot must be sent in chunks")),
         QuorumRequest::TransferLeader(request) => {
             let value = TransferValue {
@@ -189,12 +188,8 @@ pub fn encode_request(request: &QuorumRequest) -> Result<(RequestKind, Bytes), W
     })
 }
 
-fn encode_vote(request: &VoteRequest<MetadataRaft>) -> Result<Bytes, WireFault> {
-    let value = VoteValue {
-        vote: vote_part(&request.vote)?,
-        last: log_part(request.last_log_id.as_ref())?,
-        transfer: request.leadership_transfer,
-    };
+fn encode_vote(request: &VoteRequest<MetadataRaft>, transfer: bool) -> Result<Bytes, WireFault> {
+    let value = VoteValue { vote: vote_part(&request.vote)?, last: log_part(request.last_log_id.as_ref())?, transfer };
     Ok(value.to_bytes(0)?)
 }
 
@@ -223,8 +218,11 @@ pub fn encode_piece(piece: &Piece) -> Result<Bytes, WireFault> {
 pub fn decode_request(kind: RequestKind, bytes: Bytes) -> Result<WireRequest, WireFault> {
     Ok(WireRequest::Whole(match kind {
         RequestKind::Append => QuorumRequest::Append(decode_append(bytes)?),
-        RequestKind::Vote => QuorumRequest::Vote(decode_vote(bytes)?),
-        RequestKind::PreVote => QuorumRequest::PreVote(decode_vote(bytes)?),
+        RequestKind::Vote => {
+            let value = VoteValue::from_bytes(bytes, 0)?;
+            QuorumRequest::Vote { request: vote_request(&value)?, is_transfer: value.transfer }
+        }
+        RequestKind::PreVote => QuorumRequest::PreVote(vote_request(&VoteValue::from_bytes(bytes, 0)?)?),
         RequestKind::SnapshotPiece => return Ok(WireRequest::Piece(decode_piece(bytes)?)),
         RequestKind::TransferLeader => {
             let value = TransferValue::from_bytes(bytes, 0)?;
@@ -267,11 +265,8 @@ fn decode_append(bytes: Bytes) -> Result<AppendEntriesRequest<MetadataRaft>, Wir
     Ok(AppendEntriesRequest { vote: vote(&value.vote)?, prev_log_id, entries, leader_commit })
 }
 
-fn decode_vote(bytes: Bytes) -> Result<VoteRequest<MetadataRaft>, WireFault> {
-    let value = VoteValue::from_bytes(bytes, 0)?;
-    let mut request = VoteRequest::new(vote(&value.vote)?, log(value.last.as_ref())?);
-    request.leadership_transfer = value.transfer;
-    Ok(request)
+fn vote_request(value: &VoteValue) -> Result<VoteRequest<MetadataRaft>, WireFault> {
+    Ok(VoteRequest::new(vote(&value.vote)?, log(value.last.as_ref())?))
 }
 
 fn decode_piece(bytes: Bytes) -> Result<Piece, WireFault> {
@@ -335,15 +330,12 @@ fn call_response(reply: &CallResponse) -> Result<CallResponseValue, WireFault> {
     Ok(CallResponseValue { body, error, applied: reply.applied })
 }
 
-fn append_response(response: &AppendEntriesResponse<MetadataRaft>) -> Result<AppendResponseValue, WireFault> {
+fn append_response(response: &AppendResponse) -> Result<AppendResponseValue, WireFault> {
     let plain = |outcome| AppendResponseValue { outcome, ..AppendResponseValue::default() };
     Ok(match response {
-        AppendEntriesResponse::Success => plain(0),
-        AppendEntriesResponse::PartialSuccess(last) => {
-            AppendResponseValue { last: log_part(last.as_ref())?, ..plain(1) }
-        }
-        AppendEntriesResponse::Conflict => plain(2),
-        AppendEntriesResponse::HigherVote(vote) => AppendResponseValue { vote: Some(vote_part(vote)?), ..plain(3) },
+        AppendResponse::Accepted => plain(0),
+        AppendResponse::Conflict => plain(2),
+        AppendResponse::HigherVote(vote) => AppendResponseValue { vote: Some(vote_part(vote)?), ..plain(3) },
     })
 }
 
@@ -356,10 +348,9 @@ pub fn decode_response(kind: RequestKind, bytes: Bytes) -> Result<WireResponse, 
         RequestKind::Append => {
             let value = AppendResponseValue::from_bytes(bytes, 0)?;
             QuorumResponse::Append(match (value.outcome, &value.vote) {
-                (0, _) => AppendEntriesResponse::Success,
-                (1, _) => AppendEntriesResponse::PartialSuccess(log(value.last.as_ref())?),
-                (2, _) => AppendEntriesResponse::Conflict,
-                (3, Some(higher)) => AppendEntriesResponse::HigherVote(vote(higher)?),
+                (0, _) => AppendResponse::Accepted,
+                (2, _) => AppendResponse::Conflict,
+                (3, Some(higher)) => AppendResponse::HigherVote(vote(higher)?),
                 _ => return Err(WireFault::Invalid("invalid outcome in append response")),
             })
         }

@@ -19,7 +19,10 @@ use crate::{
     },
     image::MetadataImage,
     liveness::{BrokerHeartbeat, HeartbeatOutcome, change},
-    raft::admission::{Admission, Refusal, admit},
+    raft::{
+        admission::{Admission, Refusal, admit},
+        membership::JointChange,
+    },
 };
 
 /// A voter contacted within this many milliseconds is a candidate for leadership transfer.
@@ -92,7 +95,7 @@ impl Controller {
         let Some(next) = active.max_by_key(|id| status.replicated.get(id)) else { return };
         let (Ok(next), mut metrics) = (u64::try_from(*next), self.running.raft.server_metrics()) else { return };
         let local_id = *self.running.raft.node_id();
-        if self.transfer_leadership(next).await.is_err() {
+        if self.running.raft.trigger().transfer_leader(next).await.is_err() {
             return;
         }
         let handed_over = async {
@@ -244,7 +247,7 @@ impl Controller {
             admit(metrics.membership_config.membership(), node_id, &node)
         };
         let id = u64::try_from(node_id).unwrap_or_default();
-        let written = match admission {
+        let change = match admission {
             Err(refusal) => {
                 tracing::error!(%refusal, "rejected a node's request to join the quorum");
                 return Ok(Err(refusal));
@@ -252,14 +255,14 @@ impl Controller {
             Ok(Admission::Known) => return Ok(Ok(())),
             Ok(Admission::Add) => {
                 tracing::info!(node = node_id, directory = %node.directory_id, "adding node to the quorum as an observer");
-                raft.add_learner(id, node, false).await
+                ChangeMembers::AddNodes(BTreeMap::from([(id, node)]))
             }
             Ok(Admission::Update) => {
                 tracing::info!(node = node_id, directory = %node.directory_id, "updating a quorum node's endpoints or directory id");
-                raft.change_membership(ChangeMembers::SetNodes(BTreeMap::from([(id, node)])), true).await
+                ChangeMembers::SetNodes(BTreeMap::from([(id, node)]))
             }
         };
-        match written {
+        match raft.change_membership(JointChange(change), true).await {
             Ok(_) => Ok(Ok(())),
             // Another membership change is in progress; the node will retry.
             Err(error) => Err(match submit_error(error) {

@@ -106,8 +106,8 @@ impl Controller {
             if running.links.resigned_term.swap(term, Ordering::Relaxed) != term {
                 tracing::warn!(successor, "this node resigns as the active controller: {reason}");
             }
-            let controller = self.clone();
-            tokio::spawn(async move { controller.transfer_leadership(successor).await });
+            let raft = running.raft.clone();
+            tokio::spawn(async move { raft.trigger().transfer_leader(successor).await });
         }
         let mut report = links.report();
         drop(links);

@@ -25,7 +25,6 @@ use super::{
     formation::JoinState,
     open::{Opened, Source, open_storage},
     repair::{RepairStatus, Repairs},
-    workarounds::REPLACEMENT_TIMEOUTS,
     writer::{Rules, Writer},
 };
 use crate::{
@@ -46,6 +45,10 @@ use crate::{
         voters::could_split,
     },
 };
+
+/// Election timeouts within which the voters replace a silent leader, if they can. That takes them a lease and a
+/// randomized timeout, up to four times the setting.
+const REPLACEMENT_TIMEOUTS: u32 = 6;
 
 pub(super) fn start(
     config: ClusterConfig,
@@ -89,7 +92,7 @@ async fn open_and_run(
     let members = members(voters);
     let machine = StateMachine::new(snapshots, content, published, members.clone());
     let repairs = Repairs::new(log_store.state_slots(), machine.snapshots(), status);
-    let settings = Arc::new(Config { enable_elect: missing.is_none(), ..raft_config(config)? });
+    let settings = Arc::new(raft_config(config)?);
     let network = Network::new(transport.clone(), members.clone(), guard.clone());
     let raft = MetadataQuorum::new(node_id.into(), settings, network, log_store, machine).await.map_err(raft_error)?;
     let (queue, jobs) = super::queue::channel();
@@ -205,16 +208,17 @@ fn spawn_quorum_tasks(controller: &Controller, config: &ClusterConfig) {
     }
     if config.timing != QuorumTiming::ALONE {
         controller.watch_disconnects();
-        spawn_until_stopped(controller, controller.clone().pause_ticks_while_blocked());
         tokio::spawn(controller.clone().send_leader_heartbeats(config.timing.heartbeat));
         tokio::spawn(controller.clone().suppress_elections_of_replaced_disk());
         tokio::spawn(controller.clone().complete_interrupted_changes());
         tokio::spawn(controller.clone().monitor_sessions());
         tokio::spawn(controller.clone().run_balancer(config.balance.clone()));
+    } else {
+        controller.running.raft.runtime_config().elect(controller.limits().may_lead());
     }
 }
 
-pub(super) fn spawn_until_stopped(controller: &Controller, task: impl Future<Output = ()> + Send + 'static) {
+fn spawn_until_stopped(controller: &Controller, task: impl Future<Output = ()> + Send + 'static) {
     let mut stop = controller.running.stop.subscribe();
     tokio::spawn(async move {
         tokio::select! {
@@ -307,7 +311,7 @@ fn raft_config(config: &ClusterConfig) -> Result<Config, StartError> {
     let election_timeout = millis(timing.election_timeout);
     Config {
         cluster_name: "metadata".to_owned(),
-        // openraft abandons a heartbeat after this interval, which must therefore cover the longest round trip.
+        // A heartbeat's timeout derives from this interval, which must therefore cover the longest round trip.
         // `send_leader_heartbeats` sends them more often.
         heartbeat_interval: millis(timing.heartbeat).max(election_timeout / 10 * 9),
         enable_heartbeat: timing == QuorumTiming::ALONE,
@@ -315,6 +319,8 @@ fn raft_config(config: &ClusterConfig) -> Result<Config, StartError> {
         quorum_loss_probe_interval: Some(election_timeout.saturating_mul(REPLACEMENT_TIMEOUTS.into())),
         election_timeout_min: election_timeout,
         election_timeout_max: election_timeout.saturating_mul(2),
+        // Until `form` has checked the voters. A sole voter would otherwise elect itself at once.
+        enable_elect: false,
         enable_pre_vote: Some(true),
         // Each incarnation leads in a new term, so applying an entry of that term proves that all earlier entries are
         // applied.
@@ -378,7 +384,7 @@ async fn form(
 async fn check_voters(raft: &MetadataQuorum, configured: &BTreeMap<u64, QuorumNode>) -> Result<(), StartError> {
     let membership = raft.with_raft_state(|state| state.membership_state.effective().membership().clone());
     let membership = membership.await.map_err(raft_error)?;
-    let pending = membership.learner_ids().filter(|id| is_pending_voter(&membership, *id));
+    let pending = membership.non_write_voter_ids().filter(|id| is_pending_voter(&membership, *id));
     let known: BTreeSet<_> = membership.voter_ids().chain(pending).collect();
     let configured: BTreeSet<_> = configured.keys().copied().collect();
     if could_split(&known, &configured) {

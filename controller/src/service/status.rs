@@ -31,7 +31,7 @@ pub(super) fn status(metrics: &RaftMetrics<MetadataRaft>, applied_index: i64) ->
         leader: metrics.current_leader.map(node),
         term: i32::try_from(metrics.current_term).unwrap_or(i32::MAX),
         voters: nodes_by_id(membership.voter_ids().collect()),
-        learners: nodes_by_id(membership.learner_ids().collect()),
+        learners: nodes_by_id(membership.non_write_voter_ids().collect()),
         last_index: index(metrics.last_log_index),
         committed_index: index_of(metrics.cluster_committed.max(metrics.local_committed)),
         applied_index,

@@ -18,6 +18,7 @@ use crate::{
     feature::KRAFT_VERSION,
     raft::{
         Membership,
+        membership::JointChange,
         voters::{self, VoterError},
     },
 };
@@ -232,7 +233,15 @@ impl Controller {
     }
 
     pub(super) async fn change_members(&self, change: ChangeMembers<u64, QuorumNode>, retain: bool) -> Changed {
-        match self.running.raft.change_membership(change, retain).await {
+        // Raft refuses a change until an entry of this leader's term is committed.
+        self.confirm_leadership().await?;
+        let raft = &self.running.raft;
+        let mut written = raft.change_membership(JointChange(change), retain).await;
+        let membership = written.as_ref().ok().and_then(|written| written.membership.as_ref());
+        if membership.is_some_and(|membership| membership.get_joint_config().len() > 1) {
+            written = raft.change_membership(JointChange(ChangeMembers::AddVoterIds(BTreeSet::new())), retain).await;
+        }
+        match written {
             Ok(_) => Ok(Ok(())),
             Err(error) => match submit_error(error) {
                 SubmitError::Defect(_) => Ok(Err(VoterError::Busy)),
@@ -265,7 +274,6 @@ impl Controller {
             if self.in_joint_consensus() {
                 tracing::info!("completing a voter change started by a previous quorum leader");
                 let result = self.change_members(ChangeMembers::AddVoterIds(BTreeSet::new()), true).await;
-                // A newly elected leader may not be allowed to change the membership yet.
                 if !matches!(result, Ok(Ok(()))) {
                     tracing::warn!(?result, "failed to complete the voter change; retrying");
                 }

@@ -34,8 +34,9 @@ pub(super) struct EntryPart {
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(versions = "0", flexible = "0+")]
 pub(super) struct AppendResponseValue {
-    /// 0: success, 1: appended up to `last`, 2: log conflict, 3: higher vote seen.
+    /// 0: success, 2: log conflict, 3: higher vote seen. No release sends 1.
     pub(super) outcome: i8,
+    /// Always null.
     pub(super) last: Option<LogIdPart>,
     pub(super) vote: Option<VotePart>,
 }

@@ -30,8 +30,6 @@ fn append() -> QuorumRequest {
 
 fn requests() -> Vec<QuorumRequest> {
     let vote = VoteRequest::new(Vote::new(9, 1), None);
-    let mut handed_over = VoteRequest::new(Vote::new(9, 1), Some(log_id(8, 4)));
-    handed_over.leadership_transfer = true;
     vec![
         append(),
         QuorumRequest::Append(AppendEntriesRequest {
@@ -40,8 +38,8 @@ fn requests() -> Vec<QuorumRequest> {
             entries: Vec::new(),
             leader_commit: None,
         }),
-        QuorumRequest::Vote(vote),
-        QuorumRequest::PreVote(handed_over),
+        QuorumRequest::Vote { request: vote, is_transfer: true },
+        QuorumRequest::PreVote(VoteRequest::new(Vote::new(9, 1), Some(log_id(8, 4)))),
         QuorumRequest::TransferLeader(TransferLeaderRequest::new(Vote::new_committed(3, 1), 2, Some(log_id(3, 3)))),
         QuorumRequest::Call(LeaderCall {
             name: "CreateTopics".into(),
@@ -83,10 +81,6 @@ fn responses_round_trip() {
     let changed = TransferLeaderError::VoteChanged { expected: votes.0, actual: votes.1 };
     let behind = TransferLeaderError::LogNotFlushed { expected: Some(log_id(1, 1)), actual: None };
     let whole = [
-        (RequestKind::Append, QuorumResponse::Append(AppendEntriesResponse::Success)),
-        (RequestKind::Append, QuorumResponse::Append(AppendEntriesResponse::PartialSuccess(Some(log_id(1, 2))))),
-        (RequestKind::Append, QuorumResponse::Append(AppendEntriesResponse::Conflict)),
-        (RequestKind::Append, QuorumResponse::Append(AppendEntriesResponse::HigherVote(votes.1))),
         (RequestKind::Vote, QuorumResponse::Vote(VoteResponse::new(votes.0, Some(log_id(4, 4)), true))),
         (RequestKind::SnapshotPiece, QuorumResponse::Snapshot(SnapshotResponse::new(votes.1))),
         (RequestKind::TransferLeader, QuorumResponse::TransferLeader(Ok(()))),
@@ -100,6 +94,35 @@ fn responses_round_trip() {
     for (kind, response) in whole.chain([piece]) {
         let read = decode_response(kind, encode_response(&response).unwrap()).unwrap();
         assert_eq!(format!("{read:?}"), format!("{response:?}"));
+    }
+}
+
+#[test]
+fn vote_requests_have_the_bytes_of_release_0_8() {
+    let vote = b"\0\0\0\0\0\0\0\x09\0\0\0\0\0\0\0\x02\0\0";
+    let last = b"\x01\0\0\0\0\0\0\0\x08\0\0\0\0\0\0\0\x04\0";
+    for (is_transfer, end) in [(false, b"\0\0"), (true, b"\x01\0")] {
+        let bytes = Bytes::from([&vote[..], last, end].concat());
+        let request = VoteRequest::new(Vote::new(9, 2), Some(log_id(8, 4)));
+        let request = QuorumRequest::Vote { request, is_transfer };
+        assert_eq!(encode_request(&request).unwrap(), (RequestKind::Vote, bytes.clone()));
+        let read = decode_request(RequestKind::Vote, bytes).unwrap();
+        assert_eq!(format!("{read:?}"), format!("{:?}", WireRequest::Whole(request)));
+    }
+}
+
+#[test]
+fn append_responses_have_the_bytes_of_release_0_8() {
+    let higher_vote = b"\x03\xff\x01\0\0\0\0\0\0\0\x09\0\0\0\0\0\0\0\x02\x01\0\0";
+    let cases: [(_, &[u8]); 3] = [
+        (AppendResponse::Accepted, b"\0\xff\xff\0"),
+        (AppendResponse::Conflict, b"\x02\xff\xff\0"),
+        (AppendResponse::HigherVote(Vote::new_committed(9, 2)), higher_vote),
+    ];
+    for (response, bytes) in cases {
+        assert_eq!(encode_response(&WireResponse::Whole(QuorumResponse::Append(response))).unwrap(), bytes);
+        let read = decode_response(RequestKind::Append, Bytes::from_static(bytes)).unwrap();
+        assert!(matches!(read, WireResponse::Whole(QuorumResponse::Append(read)) if read == response), "{read:?}");
     }
 }
 

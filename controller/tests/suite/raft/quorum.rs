@@ -31,6 +31,8 @@ pub(crate) struct TestNetwork {
     pub(crate) isolated: Arc<Mutex<BTreeSet<u64>>>,
     /// Callers and targets whose requests are dropped. Requests in the other direction still get responses.
     pub(crate) blocked: Arc<Mutex<BTreeSet<(u64, u64)>>>,
+    /// A node whose appends are dropped, except heartbeats.
+    pub(crate) deaf_to_entries: Arc<Mutex<Option<u64>>>,
     /// Added to each request and each response.
     pub(crate) delay: Arc<Mutex<Duration>>,
     /// Each node's directory id. As in the real transport, Raft requests to a node with an unexpected directory fail.
@@ -83,8 +85,11 @@ impl QuorumTransport for TestTransport {
             let reason = "directory id mismatch".to_owned();
             return Box::pin(async move { Err(TransportError { target, reason, sent: false }) });
         }
+        let has_entries = matches!(&request, QuorumRequest::Append(append) if !append.entries.is_empty());
+        let is_dropped = has_entries && *network.deaf_to_entries.lock() == Some(target);
         let open = move |network: &TestNetwork| {
-            network.isolated.lock().is_disjoint(&BTreeSet::from([from, target]))
+            !is_dropped
+                && network.isolated.lock().is_disjoint(&BTreeSet::from([from, target]))
                 && !network.blocked.lock().contains(&(from, target))
         };
         Box::pin(async move {

@@ -179,3 +179,27 @@ async fn an_observer_that_died_after_catching_up_gets_no_vote() {
     let lagging = VoterError::Lagging { id: 4, directory: directory_id(4) };
     assert_eq!(quorum.node(quorum.leader().await).submit(add(4)).await, Ok(Err(lagging)));
 }
+
+/// Either of two voters tells a damaged one that it has every committed entry.
+#[tokio::test(start_paused = true)]
+async fn one_of_two_voters_gains_no_majority_without_the_other() {
+    let mut quorum = Quorum::of(2).await;
+    quorum.start_node(4).await;
+    quorum.set(1).await;
+    quorum.agree_on(1).await;
+    let leader = quorum.leader().await;
+    let other = 3 - leader;
+    let controller = quorum.node(leader);
+    let before = controller.status();
+    // It still responds to heartbeats.
+    *quorum.network.deaf_to_entries.lock() = Some(other);
+    let added = tokio::time::timeout(Duration::from_secs(10), controller.submit(add(4))).await;
+    assert!(added.is_err(), "{added:?}");
+    assert_eq!(controller.status().last_index, before.last_index + 1);
+    assert_eq!(controller.status().committed_index, before.committed_index);
+
+    *quorum.network.deaf_to_entries.lock() = None;
+    quorum.set(2).await;
+    quorum.agree_on(2).await;
+    assert_eq!(members(&quorum).await, (vec![1, 2, 4], vec![]));
+}

@@ -1,4 +1,4 @@
-//! Tests that the defects of the pinned openraft do not show.
+//! Tests behavior of openraft that goatQ relies on, and that some of its versions lacked.
 
 use std::time::Duration;
 
@@ -32,7 +32,7 @@ fn heartbeat(vote: Vote, leader_commit: Option<LogId>) -> QuorumRequest {
 /// Whether the node votes for the target of a leadership transfer, whose log is long enough.
 async fn grants_transfer(node: &Controller, vote: Vote) -> bool {
     let last_log_id = Some(log_id(vote.leader_id.term, 0));
-    let request = QuorumRequest::Vote(VoteRequest { vote, last_log_id, leadership_transfer: true });
+    let request = QuorumRequest::Vote { request: VoteRequest::new(vote, last_log_id), is_transfer: true };
     matches!(node.handle(request).await.unwrap(), QuorumResponse::Vote(response) if response.vote_granted)
 }
 
@@ -96,7 +96,7 @@ impl Follower {
     }
 }
 
-/// This needs no workaround, because the target campaigns in the next term, and a term has one leader.
+/// The target campaigns in the next term, and a term has one leader.
 #[tokio::test(start_paused = true)]
 async fn a_delayed_transfer_does_not_depose_a_newer_leader() {
     let quorum = Quorum::start().await;
@@ -110,6 +110,17 @@ async fn a_delayed_transfer_does_not_depose_a_newer_leader() {
             assert!(!grants_transfer(&quorum.node(voter), Vote::new(term + 1, target)).await);
         }
     }
+}
+
+/// The successor's request can arrive before the leader's notice, and a failed leader sends none.
+#[tokio::test(start_paused = true)]
+async fn only_a_transfer_ends_the_lease_early() {
+    let follower = Follower::start().await;
+    let vote = Vote::new(follower.term + 1, others(follower.leader)[1]);
+    let request = VoteRequest::new(vote, Some(follower.entry(0)));
+    let response = follower.node.handle(QuorumRequest::Vote { request, is_transfer: false }).await.unwrap();
+    assert!(matches!(response, QuorumResponse::Vote(response) if !response.vote_granted));
+    assert!(grants_transfer(&follower.node, vote).await);
 }
 
 #[tokio::test(start_paused = true)]
