@@ -179,8 +179,7 @@ pub struct TopicDefaults {
     pub num_partitions: i32,
     /// `default.replication.factor`.
     pub replication_factor: i16,
-    /// The static `min.insync.replicas`, used when the metadata has no value, as below format level 5. It must then be
-    /// the same on all nodes, because both leaders and the controller rely on it (KIP-966).
+    /// The static `min.insync.replicas`, used until the brokers have [reported](settings) theirs.
     pub min_insync_replicas: usize,
     /// Whether the static `log.durability` syncs records. It is used in the same way.
     pub synced: bool,

@@ -10,6 +10,7 @@ use goatq_cli::signals;
 use goatq_config::listener::SecurityProtocol;
 use goatq_config::machine::{Machine, raise_open_files};
 use goatq_config::{LiveConfig, Settings};
+use goatq_controller::format::LATEST_FORMAT_LEVEL;
 use goatq_net::Transport;
 use goatq_runtime::clock::SystemClock;
 use goatq_runtime::telemetry::loggers::Loggers;
@@ -109,6 +110,7 @@ pub(super) fn node_options(
         offload: Offload::Threads,
         loggers,
         seed,
+        first_format_level: LATEST_FORMAT_LEVEL,
         store: None,
         planted: None,
     })

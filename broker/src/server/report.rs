@@ -132,7 +132,7 @@ mod tests {
         for capacity in [512 << 30, 256 << 30] {
             disk.set_capacity(capacity);
             let node = running.node().clone();
-            let free_bytes = running.node().offload.run(move || report(&node)).await.report.free_bytes;
+            let free_bytes = running.node().offload.run(move || report(&node)).await.free_bytes;
             assert!((capacity / 2..=capacity).contains(&free_bytes), "{free_bytes} of {capacity} bytes are free");
         }
         running.shutdown().await;

@@ -27,7 +27,7 @@ pub fn backup_series(image: &MetadataImage) -> impl Iterator<Item = (Uuid, Backu
     BACKUPS.readable(image)
 }
 
-/// Records a backup, before and after its manifest is written. Has no effect below format level 3.
+/// Records a backup, before and after its manifest is written.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct RecordBackup {
     /// Id of the series.

@@ -16,7 +16,6 @@ use serde::{Deserialize, Serialize};
 
 use super::configs::{ConfigChange, IncrementalAlterConfigs};
 use super::partitions::{CreatePartitions, MorePartitions};
-use super::subjects::{MIRROR_GAPS, MIRROR_SETTINGS, ORIGINS};
 use super::topics::{CreateTopics, NewTopic};
 use super::{Command, Context, Decision};
 use crate::image::{Acl, ConfigResource, MetadataImage, ProducerIdRanges};

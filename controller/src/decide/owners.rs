@@ -1,6 +1,6 @@
 //! Owners: the users for whom brokers copy records after a request has ended.
 //!
-//! An owner is an annotation whose value only brokers interpret. Below format level 3 none is stored.
+//! An owner is an annotation whose value only brokers interpret.
 
 use std::collections::{BTreeMap, BTreeSet};
 

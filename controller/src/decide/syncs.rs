@@ -9,7 +9,6 @@ use goatq_protocol::Uuid;
 use serde::{Deserialize, Serialize};
 
 use super::brokers::{UnknownBroker, registered};
-use super::subjects::REPLICA_MARKS;
 use super::{Command, Context, DURABILITY, Decision, LOG_DURABILITY, MAX_PARTITIONS_PER_REQUEST, TopicDefaults};
 use crate::durability::Marks;
 use crate::election::Change;

@@ -15,6 +15,7 @@ pub(super) mod maintenance;
 pub(super) mod majority;
 pub(super) mod memory;
 pub mod metadata;
+mod migration;
 pub mod mirror;
 pub mod one_leader;
 pub(super) mod queue;
@@ -60,6 +61,7 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
         Box::new(high_watermark::HighWatermark::default()),
         Box::new(metadata::SameMetadata::default()),
         Box::new(in_sync::IsrHasCommitted::default()),
+        Box::new(migration::NothingBeforeMigration),
         Box::new(false_alarm::NoFalseAlarm),
     ]
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use goatq_broker::server::assembly::{NodeOptions, RunningNode, recover_quorum};
 use goatq_config::machine::Machine as Size;
 use goatq_config::settings::{Entry, Origin, Settings};
+use goatq_controller::format::LATEST_FORMAT_LEVEL;
 use goatq_controller::planted::Planted;
 use goatq_net::Transport;
 use goatq_net::transport::Network;
@@ -88,6 +89,7 @@ impl State {
             is_starting: false,
             running: None,
             operator: OperatorState::default(),
+            first_format_level: if seed[0] % 2 == 0 { LATEST_FORMAT_LEVEL } else { 1 + i16::from(seed[1] % 4) },
             store: None,
         }
     }

@@ -54,7 +54,7 @@ async fn create(cx: &RequestContext, user: &str, lifetime_ms: i64) -> Result<Acc
     let ((id, secret), created_ms) = (AccessKey::generate(cx.node.sasl.users.random()), cx.node.clock.wall_ms());
     let expires_ms = (lifetime_ms > 0).then(|| created_ms.saturating_add(lifetime_ms));
     let key = AccessKey { principal: format!("User:{user}"), secret, created_ms, expires_ms };
-    let stored = key.clone().protected(&id, cx.node.config.keyring(), &cx.node.image()).map_err(encrypt::wire_error)?;
+    let stored = key.clone().protected(&id, cx.node.config.keyring()).map_err(encrypt::wire_error)?;
     swap(cx, stored.creation(&id)).await?;
     cx.log_change("created access key", &id, format_args!("for {}", key.principal));
     Ok(AccessKeysResponse { keys: vec![describe(&id, &key)], secret: Some(key.secret.into()), ..Default::default() })

@@ -61,11 +61,11 @@ pub(crate) async fn handle(cx: &RequestContext, request: ApiVersionsRequest) -> 
         // Eligible leader replicas are always on, so the metadata has no level for them.
         .chain([SupportedFeatureKey { name: ELIGIBLE_LEADER_REPLICAS_VERSION.into(), min_version: 1, max_version: 1 }])
         .collect();
-    // The image does not list format level 1.
-    let others = image.features.iter().filter(|(name, _)| **name != FORMAT_FEATURE);
-    let finalized_features = others
+    let finalized_features = image
+        .features
+        .iter()
         .map(|(name, level)| (name.clone(), level))
-        .chain([(FORMAT_FEATURE.into(), image.features.format_level()), (ELIGIBLE_LEADER_REPLICAS_VERSION.into(), 1)])
+        .chain([(ELIGIBLE_LEADER_REPLICAS_VERSION.into(), 1)])
         .map(|(name, level)| FinalizedFeatureKey { name, max_version_level: level, min_version_level: level })
         .collect();
     ApiVersionsResponse {

@@ -10,7 +10,7 @@ use super::common::acls::{check, parse_acl, submit_acl_change};
 
 pub(crate) async fn handle(cx: &RequestContext, request: CreateAclsRequest) -> CreateAclsResponse {
     let allowed = check(cx, AclOperation::Alter);
-    let rules: Vec<_> = request.creations.iter().map(|new| allowed.clone().and_then(|()| parse_acl(cx, new))).collect();
+    let rules: Vec<_> = request.creations.iter().map(|new| allowed.clone().and_then(|()| parse_acl(new))).collect();
     let acls = rules.iter().flatten().cloned().collect();
     let created = submit_acl_change(cx, allowed, CreateAcls { acls }, ErrorCode::PolicyViolation).await;
     if created.is_ok() {

@@ -46,7 +46,7 @@ impl AccessKey {
     }
 
     /// Returns the key as the metadata should store it.
-    pub fn protected(self, id: &str, keyring: &Keyring, image: &MetadataImage) -> Result<Self, KeyringError> {
+    pub fn protected(self, id: &str, keyring: &Keyring) -> Result<Self, KeyringError> {
         Ok(Self { secret: keyring.protect(&self.context(id), &self.secret)?, ..self })
     }
 
@@ -76,10 +76,10 @@ impl AccessKey {
     }
 
     /// Returns an exported key as this cluster should store it.
-    pub fn import(id: &str, exported: &str, keyring: &Keyring, image: &MetadataImage) -> Result<Self, KeyringError> {
+    pub fn import(id: &str, exported: &str, keyring: &Keyring) -> Result<Self, KeyringError> {
         keyring.require()?;
         let key = Self::parse(exported).filter(|key| is_encrypted(&key.secret));
-        key.ok_or(KeyringError::MissingKey)?.protected(id, keyring, image)
+        key.ok_or(KeyringError::MissingKey)?.protected(id, keyring)
     }
 
     pub fn find(image: &MetadataImage, id: &str) -> Option<Self> {

@@ -9,7 +9,6 @@ use aws_lc_rs::aead::{AES_256_GCM, Aad, NONCE_LEN, Nonce, RandomizedNonceKey};
 use aws_lc_rs::digest::{SHA256, digest};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use goatq_controller::image::MetadataImage;
 
 /// The setting with the keys.
 pub const KEYS: &str = "secrets.encryption.keys";
@@ -107,7 +106,7 @@ mod tests {
         assert_eq!(ring(&new).reveal("here", &stored), Err(KeyringError::MissingKey));
         assert_eq!(ring(&old).reveal("there", &stored), Err(KeyringError::MissingKey));
         assert_eq!(ring(&old).reveal("here", PREFIX), Err(KeyringError::MissingKey));
-        assert_eq!(ring(&old).protect(&MetadataImage::default(), "here", "at level 1").unwrap(), "at level 1");
+        assert_eq!(Keyring::default().protect("here", "without a key").unwrap(), "without a key");
         assert_eq!(Keyring::parse("short"), Err(KeyringError::ShortKey));
     }
 }

@@ -184,7 +184,7 @@ fn check_possible_owners(acls: &Authorizer, route: DeadLetterRoute<'_>) -> Resul
         if let Some(user) = acls.find_user(&[(Group, group), (Topic, source), (Topic, target)], lacks) {
             return Err(Denial(format!(
                 "{user} may alter the group's configs, but lacks {operation:?} on topic {topic}. Grant it, or set the \
-                 dead-letter topic again at format level 3, which records who set it"
+                 dead-letter topic again, which records who set it"
             )));
         }
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use goatq_controller::Controller;
 use goatq_controller::clocks::Comparison;
-use goatq_controller::service::{CompareClock, SubmitError};
+use goatq_controller::service::CompareClock;
 use goatq_runtime::backoff::ExponentialBackoff;
 use goatq_runtime::clock::checked::CheckedClock;
 use goatq_runtime::telemetry::health::{Health, Problem};

@@ -9,7 +9,7 @@ use goatq_controller::decide::alter_partition::AlterPartition;
 use goatq_controller::decide::brokers::{RegisterBroker, RegisterBrokerError, UnknownBroker};
 use goatq_controller::decide::directories::{AssignDirectories, PlacedReplica};
 use goatq_controller::decide::losses::{ReportLosses, ShortReplica};
-use goatq_controller::decide::successors::{HandoverCause, IncompleteDrain};
+use goatq_controller::decide::successors::IncompleteDrain;
 use goatq_controller::image::{MetadataImage, PartitionImage};
 use goatq_controller::liveness::{BrokerHeartbeat, HeartbeatOutcome};
 use goatq_controller::service::{BeginHandover, DeposedLeader, SubmitError};

@@ -16,7 +16,7 @@ use goatq_controller::topic_name;
 use super::internal_topic::InternalTopic;
 use super::key::Key;
 use super::layers::Layers;
-use super::{TopicConfig, check, sqs, table};
+use super::{TopicConfig, check, table};
 use filter::Filter;
 
 /// The longest delay and backoff: 366 days. It bounds how long one record can hold back retention.

@@ -93,10 +93,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn validation_waits_for_its_format_level() {
+    fn the_topic_of_the_schemas_is_not_validated() {
         let values = |level: &str| BTreeMap::from([("key.schema.validation".to_owned(), level.to_owned())]);
-        assert_eq!(validate("orders", &values("none"), 2), Ok(()));
-        assert!(validate("orders", &values("id"), 2).unwrap_err().contains("format level 3"));
-        assert_eq!(validate("orders", &values("id"), 3), Ok(()));
+        assert_eq!(validate(TOPIC, &values("none")), Ok(()));
+        assert!(validate(TOPIC, &values("id")).unwrap_err().contains("no schema"));
+        assert_eq!(validate("orders", &values("id")), Ok(()));
     }
 }

@@ -14,7 +14,6 @@ pub(super) const ACCOUNT_ID: &str = "sqs.account.id";
 /// The end of a FIFO queue's name.
 pub const FIFO_SUFFIX: &str = ".fifo";
 
-pub(super) const GROUP_PREFIX: &str = "queue.sqs.";
 pub const CREATED: &str = "queue.sqs.created.ms";
 pub const MODIFIED: &str = "queue.sqs.modified.ms";
 pub const HIDES_RECEIVED: &str = "queue.sqs.hide.received";

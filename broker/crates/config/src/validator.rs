@@ -8,7 +8,6 @@ use std::sync::Arc;
 use goatq_auth::quotas::entity::Entity;
 use goatq_controller::capacity::Capacity;
 use goatq_controller::decide::{ConfigValidator, InvalidConfig};
-use goatq_controller::durability::Durability;
 use goatq_controller::image::{ConfigKind, ConfigResource, MetadataImage};
 
 use super::group::streams::StreamsSettings;
@@ -263,18 +262,4 @@ pub fn is_sensitive(kind: ConfigKind, key: &str) -> bool {
     };
     // As in Kafka, unknown keys are treated as sensitive.
     key.is_none_or(|key| key.kind == Kind::Password)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_majority_of_syncs_needs_level_5() {
-        for key in ["durability", "log.durability"] {
-            let check = |value: &str, level| check_durability(&[(key.to_owned(), value.to_owned())].into(), level);
-            assert!(check("fsync-majority", 4).unwrap_err().0.contains("goatq cluster upgrade"));
-            assert_eq!([check("fsync-majority", 5), check("fsync", 4)], [Ok(()), Ok(())]);
-        }
-    }
 }

@@ -73,7 +73,7 @@ impl Mirrors {
                 }
                 continue;
             }
-            match AccessKey::import(id, stored, self.config.keyring(), image) {
+            match AccessKey::import(id, stored, self.config.keyring()) {
                 Ok(key) if self.is_super_user(&key.principal) => {
                     note(id, "it would act for a super user of this cluster")
                 }

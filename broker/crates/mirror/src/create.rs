@@ -7,7 +7,7 @@ use futures_util::future::BoxFuture;
 use goatq_config::internal_topic::InternalTopic;
 use goatq_config::layers::Source;
 use goatq_config::{LiveConfig, schemas};
-use goatq_controller::decide::mirrors::{CreateMirror, MirrorChangeError, literal_acls};
+use goatq_controller::decide::mirrors::{CreateMirror, literal_acls};
 use goatq_controller::image::{Acl, ConfigKind, ConfigResource, PatternType, ResourceType};
 use goatq_controller::record::MirrorRecord;
 use goatq_controller::topic_name;
@@ -171,7 +171,7 @@ impl Mirrors {
 
     /// Stores a mirror's settings, and encrypts its secrets if the cluster can.
     pub async fn store(&self, mut command: CreateMirror) -> Result<(), MirrorError> {
-        security::encrypt(&mut command.mirror, self.config.keyring(), &self.applied.image())?;
+        security::encrypt(&mut command.mirror, self.config.keyring())?;
         self.controller.submit(command).await??;
         self.applied.wait_for(self.controller.image().applied_index).await;
         Ok(())

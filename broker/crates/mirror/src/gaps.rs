@@ -1,6 +1,6 @@
 //! Gaps: offsets that the source deleted before the mirror copied them.
 //!
-//! A leader records a gap before its log passes it: in the metadata or, at format level 2, in its memory. The gap is a
+//! A leader records a gap before its log passes it, in the metadata. The gap is a
 //! problem until it is *consumed* or an operator accepts it. It is consumed once the partition has a group, every group
 //! has committed an offset beyond the gap on the source, and no group reads the copy.
 //!

@@ -17,7 +17,7 @@ use goatq_config::validator::TableValidator;
 use goatq_controller::decide::ConfigValidator;
 use goatq_controller::decide::configs::{ConfigChange, ConfigOperation};
 use goatq_controller::decide::mirrors::reversal::Circumstances;
-use goatq_controller::decide::mirrors::{CreateMirror, MirrorChange, MirrorChangeError};
+use goatq_controller::decide::mirrors::{CreateMirror, MirrorChange};
 use goatq_controller::decide::remote::ChangeRemoteLog;
 use goatq_controller::decide::topics::{CreateTopics, NewTopic};
 use goatq_controller::image::{ConfigResource, MetadataImage};
@@ -32,7 +32,7 @@ use super::cursor::{Cursor, LocalLog};
 use super::defaults::{POLICY, Pin, Requester};
 use super::link::shortened;
 use super::schemas::id_floor;
-use super::topics::{INHERITED_KEYS, creation_chunks, substitute};
+use super::topics::{INHERITED_KEYS, creation_chunks};
 use super::{Mirrors, PEER_WAIT};
 
 /// Stands in for the source's cluster id, because a cluster may restore its own backup.

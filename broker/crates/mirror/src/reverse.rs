@@ -22,7 +22,7 @@ use bytestring::ByteString;
 use futures_util::future::BoxFuture;
 use goatq_config::schemas::TOPIC as SCHEMAS;
 use goatq_controller::decide::mirrors::reversal::{Origin, UNFINISHED, promoted_mirrors, unreadable_promotions};
-use goatq_controller::decide::mirrors::{CreateMirror, MirrorChange, MirrorChangeError, copied_acls, copied_settings};
+use goatq_controller::decide::mirrors::{CreateMirror, MirrorChange, copied_acls, copied_settings};
 use goatq_controller::format::Gate;
 use goatq_controller::image::{ConfigKind, ConfigResource, MetadataImage, TopicImage};
 use goatq_controller::record::{MirrorRecord, SourceProperty};

@@ -9,7 +9,6 @@ use std::sync::Arc;
 
 use goatq_auth::keyring::Keyring;
 use goatq_config::LiveConfig;
-use goatq_controller::image::MetadataImage;
 use goatq_controller::record::MirrorRecord;
 use goatq_net::credentials::{ClientSettings, Credentials};
 use goatq_net::reloads::{Name, Reloads};
@@ -64,7 +63,7 @@ fn context(source: &str, key: &str) -> String {
     format!("mirror/{key}/{source}")
 }
 
-pub(crate) fn encrypt(mirror: &mut MirrorRecord, keyring: &Keyring, image: &MetadataImage) -> Result<(), MirrorError> {
+pub(crate) fn encrypt(mirror: &mut MirrorRecord, keyring: &Keyring) -> Result<(), MirrorError> {
     for entry in mirror.properties.iter_mut().filter(|entry| is_secret(&entry.key)) {
         entry.value = keyring.protect(&context(&mirror.source, &entry.key), &entry.value).map_err(invalid)?.into();
     }

@@ -194,7 +194,7 @@ impl Mirrors {
     ) {
         let name = described.resource_name.clone();
         let partitions = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
-        let mut configs = self.wanted_configs(plan, image, described);
+        let mut configs = self.wanted_configs(plan, described);
         let Some(local) = image.topics.by_name(&name) else {
             let replicas = topic.partitions.iter().map(|partition| partition.replica_nodes.len()).min().unwrap_or(1);
             let replicas = i16::try_from(replicas.min(image.brokers.len())).unwrap_or(1);
@@ -225,7 +225,6 @@ impl Mirrors {
     fn wanted_configs(
         &self,
         plan: &mut TopicPlan,
-        image: &MetadataImage,
         described: &DescribeConfigsResult,
     ) -> Vec<(ByteString, Option<ByteString>)> {
         let (validator, resource) =
@@ -253,19 +252,5 @@ impl Mirrors {
             wanted.push((key.clone(), is_set.then(|| value.clone())));
         }
         wanted
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_majority_of_syncs_is_copied_as_fsync_until_the_level_allows_it() {
-        assert_eq!(substitute("durability", "fsync-majority", false), Some("fsync"));
-        assert_eq!(substitute("log.durability", "fsync-majority", false), Some("fsync"));
-        assert_eq!(substitute("durability", "fsync-majority", true), None);
-        assert_eq!(substitute("durability", "page-cache", false), None);
-        assert_eq!(substitute("preferred.leader.rack", "fsync-majority", false), None);
     }
 }

@@ -156,7 +156,7 @@ impl Partition {
             has_local: isr.contains(&self.context.node_id),
             in_sync: isr.len(),
             replicas: replicas.len(),
-            // A controller of release 0.6 counts the adding replicas. If it keeps an ELR, it relies on that count.
+            // Release 0.6 counted the adding replicas, and an ELR that it has stored relies on that count.
             max_needed: if rule.has_elr { replicas.len() } else { replicas.len().saturating_sub(adding.len()) },
             min_needed: rule.min_in_sync,
         };

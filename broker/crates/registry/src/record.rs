@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 use goatq_schema::SchemaType;
-use goatq_schema::limits::MAX_SCHEMA_BYTES;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 

@@ -1,4 +1,4 @@
-//! AccessKeys: lists, creates and revokes the keys with which clients of the SQS API sign. Format level 3.
+//! AccessKeys: lists, creates and revokes the keys with which clients of the SQS API sign.
 
 use bytestring::ByteString;
 use goatq_protocol::wire::Message;
@@ -9,7 +9,7 @@ pub const VERSION: i16 = 10_040;
 pub const LIST: i8 = 0;
 pub const CREATE: i8 = 1;
 pub const REVOKE: i8 = 2;
-/// Encrypts all secrets in the metadata with the first key. Format level 4.
+/// Encrypts all secrets in the metadata with the first key.
 pub const ENCRYPT: i8 = 3;
 
 #[derive(Debug, Clone, PartialEq, Message)]

@@ -11,7 +11,7 @@ pub const VERSION: i16 = 10_016;
 #[message(key = Envelope, versions = "10016", flexible = "10016+")]
 pub struct ListSharePartitionsRequest {
     pub leader: i32,
-    /// Also lists the partitions of queue topics that the broker only follows. Format level 3.
+    /// Always set. Without it, release 0.8 leaves out the partitions of queue topics that the broker only follows.
     #[field(tag = 0)]
     pub follows: bool,
 }
@@ -21,7 +21,7 @@ pub struct ListSharePartitionsRequest {
 pub struct ListSharePartitionsResponse {
     pub error_code: i16,
     pub partitions: Vec<ListedSharePartition>,
-    /// The partitions of `__share_group_state` that the list covers in full. Only in response to `follows`.
+    /// The partitions of `__share_group_state` that the list covers in full.
     #[field(tag = 0)]
     pub shards: Vec<i32>,
 }

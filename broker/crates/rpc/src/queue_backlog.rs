@@ -1,4 +1,4 @@
-//! QueueBacklog: purges, examines and copies the unfinished records of a queue in one partition. Format level 3.
+//! QueueBacklog: purges, examines and copies the unfinished records of a queue in one partition.
 
 use bytestring::ByteString;
 use goatq_protocol::wire::Message;

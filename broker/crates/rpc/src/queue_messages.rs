@@ -1,4 +1,4 @@
-//! QueueMessages: takes and settles a queue's records on their leader, without a session. Format level 3.
+//! QueueMessages: takes and settles a queue's records on their leader, without a session.
 //!
 //! The broker that serves an SQS request sends it for that request's user. `goatq queue` sends it for what
 //! ShareAcknowledge cannot say.

@@ -22,7 +22,7 @@ pub struct QueueHead {
     pub end_offset: i64,
     /// The number of records that were dead-lettered.
     pub dead_lettered: i64,
-    /// The offset at which the group began, if it skipped earlier records. Format level 3.
+    /// The offset at which the group began, if it skipped earlier records.
     #[field(tag = 0, default = "0")]
     pub skipped_end: i64,
 }
@@ -55,7 +55,7 @@ pub struct QueueStateRequest {
     /// Whether a load gives the share partition a head if it has none.
     pub create: bool,
     pub change: Option<QueueChange>,
-    /// Reads the state without fencing the leader. Format level 3.
+    /// Reads the state without fencing the leader.
     #[field(tag = 0)]
     pub peek: bool,
 }

@@ -26,7 +26,7 @@ use crate::actions::{Action, MAX_SEND_BYTES};
 use crate::call::Call;
 use crate::error::{
     ACCESS_DENIED, EXPIRED_KEY, Error, INVALID_ACTION, MALFORMED, Result, THROTTLED, TOO_LARGE, UNAVAILABLE,
-    UNKNOWN_KEY, UNSUPPORTED,
+    UNKNOWN_KEY,
 };
 use crate::input::Input;
 use crate::listener::Client;

@@ -103,7 +103,6 @@ impl Sqs {
             Ok(()) => Ok(true),
             Err(SwapError::Changed) => Ok(false),
             Err(error @ SwapError::Full) => Err(OVER_LIMIT.because(error.to_string())),
-            Err(error) => Err(UNSUPPORTED.because(error.to_string())),
         }
     }
 
@@ -124,11 +123,7 @@ impl Sqs {
         let keyring = self.node.config.keyring();
         let unavailable = |error| UNAVAILABLE.because(format!("The broker has no key for receipt handles: {error}."));
         if subject.get(&self.node.image(), RECEIPT_KEY).is_none() {
-            let value = Some(
-                keyring
-                    .protect(&self.node.image(), RECEIPT_CONTEXT, &hex(&self.random::<32>()))
-                    .map_err(unavailable)?,
-            );
+            let value = Some(keyring.protect(RECEIPT_CONTEXT, &hex(&self.random::<32>())).map_err(unavailable)?);
             self.swap(SwapSqsValue { subject, key: RECEIPT_KEY.to_owned(), expected: None, value }).await?;
         }
         let image = self.node.image();

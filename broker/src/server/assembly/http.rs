@@ -94,7 +94,7 @@ pub(super) async fn bind(
 impl StartedHttp {
     /// Connects the server to the node, and returns its address.
     pub(super) fn attach(self, starting: &mut StartupContext, node: &Arc<Node>) -> SocketAddr {
-        // A broker of an older release closes the connection on a forwarded request, and must not count as lost.
+        // A bad forwarded request closes the connection, which must not make the broker count as lost.
         let routing = (starting.dialer.clone(), node.applied.clone(), LostBrokers::default());
         let brokers = InterBrokerClient::new(peers(&node.config.current(), routing, ("console", FORWARD_WAIT)));
         self.access.services.get_or_init(|| NodeServices {

@@ -75,7 +75,7 @@ pub(super) fn start(
     };
     starting.spawn(in_sync.run(proposed, cancel.clone()));
     let routing = (starting.dialer.clone(), node.applied.clone(), node.lost_brokers.clone());
-    // Release 0.3 closes the connection on ReadReplica, which must not make it count as lost.
+    // A repair that fails must not make its source count as lost.
     let repair_routing = (starting.dialer.clone(), node.applied.clone(), LostBrokers::default());
     let repair_client =
         InterBrokerClient::new(peers(&node.config.current(), repair_routing, ("repair", Duration::ZERO)));

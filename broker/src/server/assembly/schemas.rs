@@ -34,7 +34,7 @@ pub(super) fn start(
     partitions: &Arc<PartitionRegistry>,
 ) -> Arc<Schemas> {
     let config = starting.config.current();
-    // A broker of an older release closes the connection, and must not count as lost.
+    // A client's request must not make a broker count as lost.
     let routing = (starting.dialer.clone(), applied.clone(), LostBrokers::default());
     let schemas = Schemas::new(SchemaParts {
         node_id: config.identity.node_id,

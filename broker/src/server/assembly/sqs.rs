@@ -59,7 +59,7 @@ pub(super) fn start(
     if !config.quorum.is_broker {
         return Ok(None);
     }
-    // A broker of an older release closes the connection, and must not count as lost.
+    // A client's request must not make a broker count as lost.
     let routing = || (starting.dialer.clone(), node.applied.clone(), LostBrokers::default());
     let sqs = Sqs::start(SqsParts {
         node: node.clone(),

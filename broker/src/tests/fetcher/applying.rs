@@ -111,7 +111,7 @@ async fn other_changes_do_not_wait_for_new_logs() {
 
     disk.0.resume();
     for topic in ["slow", "next"] {
-        commit(&*until_led(&node, topic).await, "a").await;
+        commit(&until_led(&node, topic).await, "a").await;
     }
     until(|| !node.node().applied.awaits_disks()).await;
     node.shutdown().await;
@@ -160,7 +160,7 @@ async fn a_producer_waits_for_the_log_of_a_recreated_topic() {
 #[tokio::test(flavor = "multi_thread")]
 async fn skipped_images_leave_no_old_records_and_no_stray_logs() {
     let (node, disk, admin) = start().await;
-    commit(&*until_led(&node, "local").await, "old").await;
+    commit(&until_led(&node, "local").await, "old").await;
     block_on_a_deletion(&node, &disk).await;
     for _ in 0..2 {
         decide(&node, deletion("local")).await;
@@ -208,7 +208,7 @@ async fn an_idle_fetch_session_gets_no_records_after_a_revocation() {
     };
     assert!(fetch(1, 1).await.is_empty());
     node.node().submit(denial("local")).await.unwrap().unwrap();
-    commit(&*until_led(&node, "local").await, "secret").await;
+    commit(&until_led(&node, "local").await, "secret").await;
     assert_eq!(fetch(2, 30_000).await[0].partitions[0].error_code, ErrorCode::TopicAuthorizationFailed.code());
     node.shutdown().await;
 }

@@ -37,10 +37,9 @@ impl Cluster {
         let mirror =
             MirrorRecord { name: "m".into(), source_cluster_id: "other".into(), properties, ..Default::default() };
         let create = CreateMirror { mirror, replace: false, validate_only: false };
-        assert_eq!(cluster.run(create.clone()), Err(MirrorChangeError::FormatLevel));
         let broker = RegisterBrokerRecord { fenced: false, log_dirs: vec![Uuid::from_u128(500)], ..Default::default() };
         replay(&mut cluster.image, &broker.into()).unwrap();
-        replay(&mut cluster.image, &FormatLevelRecord { level: 2 }.into()).unwrap();
+        replay(&mut cluster.image, &FormatLevelRecord { level: 5 }.into()).unwrap();
         cluster.run(create).unwrap();
         cluster
     }
@@ -137,7 +136,7 @@ fn a_stale_broker_cannot_change_the_access_to_a_promoted_topic() {
 }
 
 #[test]
-fn gaps_need_level_3_stay_bounded_and_go_with_their_topics() {
+fn gaps_stay_bounded_and_go_with_their_topics() {
     let mut cluster = Cluster::with_mirror();
     let (a, b) = (cluster.add("a").unwrap(), cluster.add("b").unwrap());
     let add = |topic_id, range| {
@@ -145,8 +144,6 @@ fn gaps_need_level_3_stay_bounded_and_go_with_their_topics() {
         gaps.add(range);
         MirrorChange::Gaps(vec![(topic_id, 0, GapChange::Add(gaps))])
     };
-    assert_eq!(cluster.change(add(a, 0..1)), Err(MirrorChangeError::NeedsAnnotations));
-    replay(&mut cluster.image, &FormatLevelRecord { level: 3 }.into()).unwrap();
     for range in (0..9).map(|index| 10 * index..10 * index + 1).chain([80..82, 82..85]) {
         cluster.change(add(a, range)).unwrap();
     }
@@ -164,7 +161,6 @@ fn gaps_need_level_3_stay_bounded_and_go_with_their_topics() {
 #[test]
 fn only_an_unfinished_reversal_rewinds_a_read_only_topic() {
     let mut cluster = Cluster::with_mirror();
-    replay(&mut cluster.image, &FormatLevelRecord { level: 4 }.into()).unwrap();
     let topic_id = cluster.add("a").unwrap();
     let reclaim = MirrorChange::Reclaim(vec![reversal::Reclaimed {
         topic_id,
@@ -185,7 +181,6 @@ fn only_an_unfinished_reversal_rewinds_a_read_only_topic() {
 #[test]
 fn an_unreadable_annotation_does_not_look_absent() {
     let mut cluster = Cluster::with_mirror();
-    replay(&mut cluster.image, &FormatLevelRecord { level: 4 }.into()).unwrap();
     let topic_id = cluster.add("a").unwrap();
     let mirror_id = cluster.image.topics.mirrors().by_name("m").unwrap().id;
     let key = format!("{topic_id}/0");

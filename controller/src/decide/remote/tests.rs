@@ -57,10 +57,3 @@ fn a_snapshot_keeps_the_evidence_that_a_topic_was_removed() {
     records(&image).for_each(|record| replay(&mut restored, &record).unwrap());
     assert!(restored.topics.remote_logs().get(TOPIC, 0).unwrap().topic_removed);
 }
-
-#[test]
-fn format_level_1_has_no_tiered_topics() {
-    let enabled = BTreeMap::from([(ENABLE.to_owned(), "TRUE".to_owned())]);
-    let refusal = on_config_change(&MetadataImage::default(), &ConfigResource::topic("t"), &enabled).unwrap_err();
-    assert!(refusal.0.contains("goatq cluster upgrade"));
-}

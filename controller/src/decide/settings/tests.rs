@@ -13,10 +13,10 @@ struct Cluster {
 }
 
 impl Cluster {
-    fn new(level: i16, brokers: &[i32]) -> Self {
+    fn new(brokers: &[i32]) -> Self {
         let quorum = Quorum { voters: [8, 9].into(), ..Quorum::default() };
         let mut cluster = Self { image: MetadataImage::default(), quorum };
-        cluster.apply(FormatLevelRecord { level });
+        cluster.apply(FormatLevelRecord { level: 5 });
         brokers.iter().for_each(|id| cluster.register(*id, false));
         cluster
     }
@@ -67,7 +67,7 @@ impl Cluster {
 fn a_new_cluster_takes_the_safest_value_in_any_order() {
     for (setting, weak, safe) in [(MIN_ISR, "2", "10"), (DURABILITY, "page-cache", "fsync")] {
         for [first, second] in [[weak, safe], [safe, weak]] {
-            let mut cluster = Cluster::new(5, &[1]);
+            let mut cluster = Cluster::new(&[1]);
             assert_eq!(cluster.report(1, setting, Some(first)), Some(first));
             cluster.register(2, true);
             assert_eq!(cluster.report(2, setting, Some(second)), Some(safe));
@@ -76,13 +76,10 @@ fn a_new_cluster_takes_the_safest_value_in_any_order() {
 }
 
 #[test]
-fn an_upgrade_waits_for_the_serving_brokers_and_takes_the_safest_value() {
-    let mut cluster = Cluster::new(4, &[1, 2]);
+fn a_migration_waits_for_the_serving_brokers_and_takes_the_safest_value() {
+    let mut cluster = Cluster::new(&[1, 2]);
     cluster.register(3, true);
     cluster.create("t");
-    assert_eq!(cluster.report(2, MIN_ISR, Some("2")), None);
-    assert!(reported(&cluster.image).is_empty());
-    cluster.apply(FormatLevelRecord { level: 5 });
     assert_eq!(cluster.report(1, MIN_ISR, None), None);
     assert_eq!(cluster.report(2, MIN_ISR, Some("2")), Some("2"));
     assert!(!cluster.has_elr("t"), "its leader has acknowledged records alone");
@@ -91,8 +88,20 @@ fn an_upgrade_waits_for_the_serving_brokers_and_takes_the_safest_value() {
 }
 
 #[test]
+fn after_a_migration_the_safest_value_wins_in_any_order() {
+    for [first, second] in [["1", "2"], ["2", "1"]] {
+        let mut cluster = Cluster::new(&[]);
+        cluster.register(1, true);
+        cluster.register(2, true);
+        cluster.create("t");
+        assert_eq!(cluster.report(1, MIN_ISR, Some(first)), Some(first));
+        assert_eq!(cluster.report(2, MIN_ISR, Some(second)), Some("2"));
+    }
+}
+
+#[test]
 fn a_rolling_change_applies_with_the_last_broker_and_clears_the_affected_elrs() {
-    let mut cluster = Cluster::new(5, &[1, 2]);
+    let mut cluster = Cluster::new(&[1, 2]);
     for id in [1, 2, 8, 9] {
         cluster.report(id, MIN_ISR, Some("2"));
     }
@@ -110,7 +119,7 @@ fn a_rolling_change_applies_with_the_last_broker_and_clears_the_affected_elrs() 
 
 #[test]
 fn a_broker_that_is_down_counts_until_it_is_unregistered() {
-    let mut cluster = Cluster::new(5, &[1, 2]);
+    let mut cluster = Cluster::new(&[1, 2]);
     cluster.report(1, MIN_ISR, Some("2"));
     cluster.report(2, MIN_ISR, Some("2"));
     cluster.register(2, true);
@@ -123,7 +132,7 @@ fn a_broker_that_is_down_counts_until_it_is_unregistered() {
 
 #[test]
 fn unclean_elections_need_every_voter_and_no_broker() {
-    let mut cluster = Cluster::new(5, &[1]);
+    let mut cluster = Cluster::new(&[1]);
     cluster.report(1, UNCLEAN_ELECTION, None);
     assert_eq!(cluster.report(8, UNCLEAN_ELECTION, Some("true")), None);
     assert_eq!(cluster.report(9, UNCLEAN_ELECTION, None), Some("false"));

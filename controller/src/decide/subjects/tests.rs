@@ -13,13 +13,13 @@ fn image_with(annotations: &[(&str, &str, &str)]) -> MetadataImage {
     image
 }
 
-/// Checks that a subject reads a stored entry and writes it back unchanged. Returns its name, level and secrecy.
-fn pin<K: Stored, V: Stored>(subject: Subject<K, V>, stored: [&str; 3]) -> (&'static str, i16, bool) {
+/// Checks that a subject reads a stored entry and writes it back unchanged. Returns its name and secrecy.
+fn pin<K: Stored, V: Stored>(subject: Subject<K, V>, stored: [&str; 3]) -> (&'static str, bool) {
     let [name, key, value] = stored.map(|text| text.replace("$ID", ID));
     let image = image_with(&[(&name, &key, &value)]);
     let (read_key, read_value) = subject.readable(&image).next().unwrap_or_else(|| panic!("{name} is unreadable"));
     assert_eq!(subject.set(&read_key, Some(&read_value)), annotation(&name, &key, Some(&value)));
-    (subject.row.name, subject.row.gate.level(), holds_secrets(&name))
+    (subject.row.name, holds_secrets(&name))
 }
 
 /// Releases have stored these strings. Add to them, and change none.
@@ -65,13 +65,7 @@ fn stored_strings_stay_as_released() {
         pin(UNDELETE_GRACE, ["undelete-grace", "$ID", "1700000000000"]),
     ];
     assert!(pinned.iter().map(|(name, ..)| *name).eq(ALL.iter().map(|row| row.name)), "pin every subject");
-    for (name, level, is_secret) in pinned {
-        let expected = match name {
-            "cluster-settings" | "node-settings" | "replica-marks" => 5,
-            "log-start" | "mirror-origin" | "mirror-rewind" | "promoted-mirror" | "schema-ids" => 4,
-            _ => 3,
-        };
-        assert_eq!(level, expected, "{name}");
+    for (name, is_secret) in pinned {
         assert_eq!(is_secret, ["access-key", "sqs-receipt-key"].contains(&name), "{name}");
     }
 }

@@ -3,10 +3,7 @@
 use goatq_controller::decide::alter_partition::{AlterPartition, AlterPartitionError, NewIsr};
 use goatq_controller::decide::syncs::{ConfirmSyncs, SyncedReplica};
 use goatq_controller::durability::Marks;
-use goatq_controller::format::LATEST_FORMAT_LEVEL;
 use goatq_controller::image::PartitionImage;
-use goatq_controller::record::FormatLevelRecord;
-use goatq_controller::replay::replay;
 use goatq_protocol::Uuid;
 
 use super::script::Harness;
@@ -22,7 +19,6 @@ impl Cluster {
     fn new(configs: &str) -> Self {
         let mut harness = Harness::default();
         harness.execute("cluster", &[("brokers".to_owned(), vec!["3".to_owned()])].into(), "");
-        replay(&mut harness.image, &FormatLevelRecord { level: LATEST_FORMAT_LEVEL }.into()).unwrap();
         harness.execute("create", &[].into(), "t assign=0:1,2,3");
         let topic_id = harness.image.topics.id_of("t").unwrap();
         let mut cluster = Self { harness, topic_id, incarnations: 0 };

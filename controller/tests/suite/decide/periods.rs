@@ -1,25 +1,20 @@
 //! The periods of delegation tokens and deleted topics, to the millisecond.
 
+use goatq_controller::decide::features::{FeatureUpdate, UpdateFeatures, UpgradeType};
 use goatq_controller::decide::tokens::{AlterToken, CreateToken, RemoveExpiredTokens, TokenError};
 use goatq_controller::decide::topics::{DeleteTopics, TopicReference};
 use goatq_controller::decide::undelete::{HideTopics, UndeleteTopic, UndeleteWithGrace, is_in_grace};
 use goatq_controller::format::{FORMAT_FEATURE, LATEST_FORMAT_LEVEL};
-use goatq_controller::record::{DelegationTokenRecord, FeatureLevelRecord, TopicRecord};
+use goatq_controller::image::MetadataImage;
+use goatq_controller::record::{DelegationTokenRecord, FormatLevelRecord, TopicRecord};
 use goatq_controller::replay::replay;
 use goatq_protocol::Uuid;
 
 use super::script::Harness;
 
-fn cluster() -> Harness {
-    let mut harness = Harness::default();
-    let level = FeatureLevelRecord { name: FORMAT_FEATURE.into(), level: LATEST_FORMAT_LEVEL };
-    replay(&mut harness.image, &level.into()).unwrap();
-    harness
-}
-
 #[test]
 fn a_token_lasts_from_its_last_renewal_up_to_its_lifetime() {
-    let mut cluster = cluster();
+    let mut cluster = Harness::default();
     let token = DelegationTokenRecord {
         token_id: "id".into(),
         fingerprint: "hash".into(),
@@ -45,7 +40,7 @@ fn a_token_lasts_from_its_last_renewal_up_to_its_lifetime() {
 
 #[test]
 fn each_deletion_and_each_undelete_starts_its_own_period() {
-    let mut cluster = cluster();
+    let mut cluster = Harness::default();
     let topic_id = Uuid::from_u128(77);
     replay(&mut cluster.image, &TopicRecord { name: "t".into(), topic_id }.into()).unwrap();
     for now_ms in [1_000, 5_000] {
@@ -57,4 +52,22 @@ fn each_deletion_and_each_undelete_starts_its_own_period() {
         cluster.submit(UndeleteWithGrace { undelete, now_ms: now_ms + 90, grace_ms: 50 }).unwrap();
         assert_eq!([139, 140].map(|ms| is_in_grace(&cluster.image, topic_id, now_ms + ms)), [true, false]);
     }
+}
+
+#[test]
+fn a_topic_that_was_undeleted_at_level_2_keeps_its_grace_when_the_level_rises() {
+    let mut cluster = Harness::default();
+    cluster.image = MetadataImage::default();
+    replay(&mut cluster.image, &FormatLevelRecord { level: 2 }.into()).unwrap();
+    let topic_id = Uuid::from_u128(77);
+    replay(&mut cluster.image, &TopicRecord { name: "t".into(), topic_id }.into()).unwrap();
+    let delete = DeleteTopics { topics: vec![TopicReference::name("t")] };
+    let _ = cluster.submit(HideTopics { delete, now_ms: 1_000, retention_ms: 100 });
+    let deletion = cluster.image.topics.deletions().get(topic_id).unwrap().into();
+    cluster.submit(UndeleteTopic { deletion, name: "t".into(), force: false }).unwrap();
+
+    let update =
+        FeatureUpdate { name: FORMAT_FEATURE.into(), level: LATEST_FORMAT_LEVEL, upgrade_type: UpgradeType::Upgrade };
+    cluster.submit(UpdateFeatures { updates: vec![update], validate_only: false }).unwrap();
+    assert_eq!([1_099, 1_100].map(|now_ms| is_in_grace(&cluster.image, topic_id, now_ms)), [true, false]);
 }

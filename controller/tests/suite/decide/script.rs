@@ -22,7 +22,9 @@ use goatq_controller::{
     durability::{Durability, Marks},
     entropy::Entropy,
     feature::SupportedFeatures,
+    format::LATEST_FORMAT_LEVEL,
     image::{ConfigKind, ConfigResource, Endpoint, MetadataDelta, MetadataImage, records},
+    record::FormatLevelRecord,
     replay::replay,
 };
 use goatq_protocol::Uuid;
@@ -75,8 +77,10 @@ pub(crate) struct Harness {
 
 impl Default for Harness {
     fn default() -> Self {
+        let mut image = MetadataImage::default();
+        replay(&mut image, &FormatLevelRecord { level: LATEST_FORMAT_LEVEL }.into()).unwrap();
         Harness {
-            image: MetadataImage::default(),
+            image,
             entropy: Entropy::from_number(7),
             defaults: TopicDefaults { num_partitions: 2, ..TopicDefaults::default() },
             supported: SupportedFeatures::current(),

@@ -50,8 +50,6 @@ async fn run_member(shared: Rc<Shared>, task: Task, group: &'static str) {
             if still_member && last {
                 break;
             }
-        } else if last && member.is_unsupported {
-            break;
         }
         random_sleep(&mut client.rng, 100).await;
     }
@@ -67,8 +65,6 @@ struct Member {
     incarnations: u32,
     group: &'static str,
     protocol: Protocol,
-    /// The cluster has no streams groups, because a fault made it form at format level 1.
-    is_unsupported: bool,
     /// The partitions of its standby tasks.
     standbys: Vec<i32>,
     /// Empty before it joins.
@@ -91,7 +87,6 @@ impl Member {
             incarnations: 0,
             group,
             protocol: Protocol::Classic,
-            is_unsupported: false,
             standbys: Vec::new(),
             id,
             node: 0,

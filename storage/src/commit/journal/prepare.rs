@@ -183,7 +183,7 @@ impl Journal {
             return Ok(());
         }
         if !self.may_link.load(Ordering::Acquire) {
-            tracing::warn!(dir = %self.log_dir.display(), "log.journal.dir needs format level 4, so the journal stays in the log directory; run `goatq cluster upgrade`, then restart this node");
+            tracing::warn!(dir = %self.log_dir.display(), "the journal stays in the log directory while an earlier release may need it there; restart this node once the cluster has raised its format level, to use log.journal.dir");
             return Ok(());
         }
         let lock = link

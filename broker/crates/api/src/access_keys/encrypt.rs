@@ -53,7 +53,7 @@ pub(super) async fn all(cx: &RequestContext) -> Result<AccessKeysResponse, WireE
     };
     for (id, key) in AccessKey::all(&image).collect::<Vec<_>>() {
         let expected = SqsSubject::AccessKeys.get(&image, id).map(str::to_owned);
-        let result = match key.protected(id, keyring, &image) {
+        let result = match key.protected(id, keyring) {
             Ok(key) => swap(cx, SwapSqsValue { expected, ..key.creation(id) }).await,
             Err(error) => Err(wire_error(error)),
         };

@@ -92,7 +92,7 @@ pub(super) fn missing(node: &Node, mut settings: Settings, restored: &BTreeSet<S
     }
     settings.acls.retain(|acl| !image.acls.contains(acl));
     settings.access_keys.retain(|id, stored| {
-        let imported = || AccessKey::import(id, stored, node.config.keyring(), &image);
+        let imported = || AccessKey::import(id, stored, node.config.keyring());
         AccessKey::find(&image, id).is_none()
             && imported().map_err(|error| warnings.push(format!("access key {id}: not restored: {error}"))).is_ok()
     });
@@ -106,7 +106,6 @@ pub(super) async fn import(
     restored: &BTreeSet<String>,
 ) -> Result<Vec<String>, MirrorError> {
     let (settings, mut warnings) = missing(&cx.node, settings, restored);
-    let image = cx.node.image();
     let set = |(key, value): (&String, &String)| ConfigChange {
         key: key.as_str().into(),
         operation: ConfigOperation::Set,
@@ -131,7 +130,7 @@ pub(super) async fn import(
         acls.iter().for_each(|acl| cx.log_acl_change("created ACL", acl));
     }
     for (id, stored) in &settings.access_keys {
-        let key = AccessKey::import(id, stored, cx.node.config.keyring(), &image).map_err(MirrorError::invalid)?;
+        let key = AccessKey::import(id, stored, cx.node.config.keyring()).map_err(MirrorError::invalid)?;
         match cx.node.submit(key.creation(id)).await? {
             Ok(()) => cx.log_change("created access key", id, format_args!("for {}", key.principal)),
             Err(error) => warnings.push(format!("access key {id}: not restored: {error}")),

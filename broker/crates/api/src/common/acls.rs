@@ -95,7 +95,7 @@ fn allows(permission: i8) -> Option<bool> {
 }
 
 /// Validates an ACL creation entry and converts it to an ACL.
-pub(crate) fn parse_acl(cx: &RequestContext, new: &AclCreation) -> Result<Acl, WireError> {
+pub(crate) fn parse_acl(new: &AclCreation) -> Result<Acl, WireError> {
     let Some(resource_type) = ResourceType::from_id(new.resource_type) else { return invalid("Invalid resourceType") };
     let Some(pattern_type) = PatternType::from_id(new.resource_pattern_type) else {
         return invalid("Invalid patternType");

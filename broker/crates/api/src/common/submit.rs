@@ -86,8 +86,7 @@ pub(crate) fn deadline(cx: &RequestContext, timeout_ms: i32) -> Instant {
     Instant::now() + timeout
 }
 
-/// Waits until this node has applied all that the controller has committed, by way of an empty command. Needs format
-/// level 2.
+/// Waits until this node has applied all that the controller has committed, by way of an empty command.
 pub(crate) async fn catch_up(cx: &RequestContext) -> Result<(), WireError> {
     submit(cx, PurgeTopics::default(), 0).await.map(drop)
 }

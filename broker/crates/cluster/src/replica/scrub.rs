@@ -55,7 +55,7 @@ pub struct ScrubberParts {
     pub controller: Controller,
     pub applied: AppliedMetadata,
     pub partitions: Arc<PartitionRegistry>,
-    /// Its failures must not count against a broker, because release 0.3 closes the connection on a comparison.
+    /// Its failures must not count against a broker.
     pub peers: InterBrokerClient,
 }
 

@@ -1,4 +1,4 @@
-//! Recognizes a store by its objects: when the cluster adopts it, below format level 3, and for the operator's takeover.
+//! Recognizes a store by its objects: when the cluster adopts it, and for the operator's takeover.
 
 use std::sync::Arc;
 

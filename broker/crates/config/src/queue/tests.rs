@@ -83,20 +83,17 @@ fn backoff_grows_to_its_maximum_and_jitter_only_adds() {
 #[test]
 fn validation_names_the_remedy() {
     let live = LiveConfig::new(Settings::new(Vec::new()).unwrap(), Machine::default()).unwrap();
-    for (kind, values, level, expected) in [
-        (ConfigKind::Topic, "queue.enable=true", 1, "goatq cluster upgrade"),
-        (ConfigKind::Group, "errors.deadletterqueue.topic.name=dlq.a", 1, "goatq cluster upgrade"),
-        (ConfigKind::Topic, "queue.enable=false errors.deadletterqueue.group.enable=true", 1, "Ok"),
-        (ConfigKind::Topic, "queue.enable=true queue.message.ttl.ms=5", 2, "Ok"),
-        (ConfigKind::Topic, "queue.message.ttl.ms=5", 2, "needs queue.enable=true"),
-        (ConfigKind::Topic, "queue.enable=true cleanup.policy=compact", 2, "cleanup.policy=delete"),
-        (ConfigKind::Group, "errors.deadletterqueue.topic.name=__a", 2, "must not start with"),
-        (ConfigKind::Group, "errors.deadletterqueue.topic.name=a/b", 2, "Topic name is invalid"),
-        (ConfigKind::Group, "queue.filter=a==1", 2, "is not a condition"),
-        (ConfigKind::Group, "queue.topics=jobs", 2, "needs format level 3"),
-        (ConfigKind::Group, "queue.topics=jobs,__consumer_offsets", 3, "internal topic"),
+    for (kind, values, expected) in [
+        (ConfigKind::Topic, "queue.enable=false errors.deadletterqueue.group.enable=true", "Ok"),
+        (ConfigKind::Topic, "queue.enable=true queue.message.ttl.ms=5", "Ok"),
+        (ConfigKind::Topic, "queue.message.ttl.ms=5", "needs queue.enable=true"),
+        (ConfigKind::Topic, "queue.enable=true cleanup.policy=compact", "cleanup.policy=delete"),
+        (ConfigKind::Group, "errors.deadletterqueue.topic.name=__a", "must not start with"),
+        (ConfigKind::Group, "errors.deadletterqueue.topic.name=a/b", "Topic name is invalid"),
+        (ConfigKind::Group, "queue.filter=a==1", "is not a condition"),
+        (ConfigKind::Group, "queue.topics=jobs,__consumer_offsets", "internal topic"),
     ] {
-        let result = live.with_layers(|layers| validate(kind, &overrides(values), layers, level));
+        let result = live.with_layers(|layers| validate(kind, &overrides(values), layers));
         assert!(format!("{result:?}").contains(expected), "{values}: {result:?}");
     }
 }

@@ -42,7 +42,7 @@ impl ShareCoordinator {
         let is_hosted = |key: &ShareKey| {
             let topic = image.topics.by_id(&key.topic)?;
             let partition = topic.partition(key.partition)?;
-            let follows = request.follows && partition.replicas.contains(&request.leader);
+            let follows = partition.replicas.contains(&request.leader);
             Some(partition.leader == request.leader || (follows && TopicQueue::of(&image, &topic.name).is_some()))
         };
         let loaded = || self.runtime.partitions().into_iter().filter(|(shard, _)| self.runtime.is_loaded(*shard));
@@ -65,7 +65,7 @@ impl ShareCoordinator {
             }
             ControlFlow::Continue(())
         });
-        let whole = loaded().filter(|shard| request.follows && bytes <= MAX_BYTES && before.contains(shard));
+        let whole = loaded().filter(|shard| bytes <= MAX_BYTES && before.contains(shard));
         ListSharePartitionsResponse {
             error_code: 0,
             partitions: listed,

@@ -1,4 +1,4 @@
-//! The persisted state of a queue: a head and numbered pages, each a record of its own (format level 2).
+//! The persisted state of a queue: a head and numbered pages, each a record of its own.
 //!
 //! A queue finishes records in any order, so its state can be far larger than a snapshot may be. The leader writes only
 //! the pages that changed. Their content is the leader's business (`share::scheduler::ledger`).

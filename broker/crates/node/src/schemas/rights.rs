@@ -6,12 +6,12 @@ use goatq_auth::audit::Actor;
 use goatq_auth::authorizer::{CLUSTER, PrincipalContext};
 use goatq_config::schemas::SUBJECT_ACL_PREFIX;
 use goatq_controller::image::{AclOperation, ResourceType};
-use goatq_registry::{Access, Change, Context, Operation, Outcome, Record, Request, Response};
+use goatq_registry::{Access, Change, Context, Operation, Outcome, Request, Response};
 use goatq_runtime::resources::Holder;
 
 use super::Schemas;
 use super::replay::Snapshot;
-use super::serve::{STORE_ERROR, TOO_LARGE};
+use super::serve::STORE_ERROR;
 
 /// The authenticated sender of a request.
 #[derive(Debug, Clone)]

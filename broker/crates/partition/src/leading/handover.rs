@@ -4,8 +4,8 @@
 //! has moved. That also spares the replicas a truncation. If a follower does not catch up in time, the leader reports
 //! what each one has, and the controller chooses the successor by that.
 //!
-//! A leader can still be deposed with records in flight: for a fault, after a drain that took too long, or below format
-//! level 5. It then learns from its successor which records have survived, and acknowledges those.
+//! A leader can still be deposed with records in flight: for a fault, or after a drain that took too long. It
+//! then learns from its successor which records have survived, and acknowledges those.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

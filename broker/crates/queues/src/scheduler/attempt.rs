@@ -63,7 +63,7 @@ impl Attempt {
         Self { deliveries, is_suspect: false, phase }
     }
 
-    /// Writes the attempt of `run` records, or without `run` that of one record as format level 2 does.
+    /// Writes the attempt of `run` records.
     pub(super) fn encode(&self, position: u16, run: u16, out: &mut Vec<u8>) {
         let (phase, time_ms, terms) = match self.phase {
             Phase::Retry(retry_ms) => (0, retry_ms, None),

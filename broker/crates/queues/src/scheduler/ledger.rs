@@ -90,7 +90,7 @@ impl Ledger {
         locked.for_each(|attempt| {
             *attempt = Attempt { deliveries: attempt.deliveries - 1, phase: Phase::Retry(i64::MIN), ..*attempt }
         });
-        let pages = self.pages.keys().map(|&number| QueuePage { number, data: self.encode(number, true) }).collect();
+        let pages = self.pages.keys().map(|&number| QueuePage { number, data: self.encode(number) }).collect();
         QueueSnapshot { end_offset: self.end(), dead_lettered: self.head.dead_lettered, pages }
     }
 
@@ -103,11 +103,11 @@ impl Ledger {
     pub(crate) fn replacing(mut self, progress: &ShareProgress, stored: &QueueState) -> Option<QueueChange> {
         (self.state_epoch, self.head.generation) = (progress.state_epoch, stored.head?.generation);
         self.dirty = self.changed_pages(stored).collect();
-        Some(self.next_write(true))
+        Some(self.next_write())
     }
 
     fn changed_pages<'a>(&'a self, stored: &'a QueueState) -> impl Iterator<Item = i64> {
-        let changed = self.pages.keys().filter(|number| stored.pages.get(number) != Some(&self.encode(**number, true)));
+        let changed = self.pages.keys().filter(|number| stored.pages.get(number) != Some(&self.encode(**number)));
         changed.chain(stored.pages.keys().filter(|number| !self.pages.contains_key(number))).copied()
     }
 

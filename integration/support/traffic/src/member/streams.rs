@@ -73,7 +73,6 @@ impl Member {
     ) -> Option<Vec<i32>> {
         let response = client.request(self.node, request, HEARTBEAT).await.ok()?;
         let error = ErrorCode::from_code(response.error_code)?;
-        self.is_unsupported = error == ErrorCode::UnsupportedVersion;
         if matches!(error, ErrorCode::UnknownMemberId | ErrorCode::FencedMemberEpoch) {
             self.id = ByteString::new();
         }

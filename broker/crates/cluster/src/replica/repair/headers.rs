@@ -147,7 +147,7 @@ impl SegmentRepairer {
         let ours = read_local(partition, disputed).await.unwrap_or_default();
         let mut theirs = Vec::new();
         let mut leader_end = 0;
-        // A leader of an earlier release refuses the request, and a damaged one may be unable to read.
+        // A damaged leader may be unable to read.
         while let Ok(leader) =
             self.read_replica(disputed.leader, partition, end_of(&theirs).max(disputed.offsets.start)).await
         {

@@ -125,8 +125,7 @@ impl Collector for NetworkMetrics {
         let BackPressure { in_flight, staging } = &self.back_pressure;
         let help = "Times that the broker made a client wait, because a disk, a link or a follower was behind.";
         let mut waits = Metric::counter(&mut encoder, "goatq_back_pressure", help)?;
-        // `catch_up` is a released series, and stays at 0.
-        for (reason, count) in [("in_flight", in_flight), ("staging", staging), ("catch_up", &Count::default())] {
+        for (reason, count) in [("in_flight", in_flight), ("staging", staging)] {
             waits.count(&[("reason", reason)], count.get())?;
         }
         let memory = self.request_memory.get().map_or(0, |budget| budget.pool().used());

@@ -42,13 +42,8 @@ impl Upgraded {
         let node = Node::start_in(dir, &SETTINGS).unwrap();
         let cli = Cli { flags: format!("-b {} --wait 1m", node.bootstrap()) };
         cli.ok("cluster wait");
-        assert_eq!(metric(&node, "goatq_format_level"), 2);
+        assert_eq!(metric(&node, "goatq_format_level"), 5);
         Self { node, cli, folder }
-    }
-
-    fn raise_level(&mut self) {
-        assert!(self.cli.ok("cluster upgrade").contains("from 2 to"));
-        while_stopped(&mut self.node, || {});
     }
 
     /// Appends a segment per record, and waits until the store has the only copy of the earlier records.
@@ -93,7 +88,12 @@ fn segments(store: &Path) -> Vec<PathBuf> {
     tree(store).into_keys().filter(|path| path.extension().is_some_and(|extension| extension == "segment")).collect()
 }
 
-fn check_queue_and_recoverable_topics(upgraded: &Upgraded) {
+#[test]
+fn a_queue_and_recoverable_topics_open_whole() {
+    let upgraded = Upgraded::start();
+    let log = upgraded.node.log();
+    assert!(log.contains("raised its format level from 2 to 5. That cannot be undone"), "{log}");
+    assert!(log.lines().any(|line| line.contains("now keeps its unfinished jobs") && line.contains("jobs\"")), "{log}");
     assert_undamaged(&upgraded.node);
     let cli = &upgraded.cli;
     cli.shows("queue list", "jobs jobs 0 3 0 0 1 ");
@@ -113,39 +113,12 @@ fn check_queue_and_recoverable_topics(upgraded: &Upgraded) {
 }
 
 #[test]
-fn a_queue_and_recoverable_topics_open_whole_at_their_level() {
-    check_queue_and_recoverable_topics(&Upgraded::start());
-}
-
-#[test]
-fn a_queue_and_recoverable_topics_open_whole_at_the_newest_level() {
-    let mut upgraded = Upgraded::start();
-    upgraded.raise_level();
-    check_queue_and_recoverable_topics(&upgraded);
-}
-
-#[test]
-fn a_large_protobuf_schema_is_stored_only_once_every_release_can_parse_it() {
-    let upgraded = Upgraded::start();
-    let cli = &upgraded.cli;
-    let register = "schema register large - -t protobuf";
-    assert!(cli.pipe(register, format!("message A {{}} // {}", "x".repeat(5 << 20))).contains("version 1"));
-
-    let large = format!("option java_package = '{}'; message A {{}}", "x".repeat(1 << 20));
-    let refusal = cli.output(register, large.as_bytes());
-    assert!(String::from_utf8_lossy(&refusal.stderr).contains("needs format level 4"), "{refusal:?}");
-    cli.ok("cluster upgrade");
-    assert!(cli.pipe(register, &large).contains("version 2"));
-}
-
-#[test]
-fn tiered_data_opens_whole_and_its_store_takes_more_at_each_level() {
+fn tiered_data_opens_whole_and_its_store_takes_more() {
     let mut upgraded = Upgraded::start();
     assert_records(&upgraded.cli, "events", 2..40);
     upgraded.extend_tiered("events", 40..43);
-    upgraded.raise_level();
-    upgraded.extend_tiered("events", 43..46);
     while_stopped(&mut upgraded.node, || {});
+    upgraded.extend_tiered("events", 43..46);
     assert_records(&upgraded.cli, "events", 2..46);
 
     // Clean-up also covers the objects of the earlier release.
@@ -177,7 +150,7 @@ fn check_restore(arguments: &str, end: i32) {
 }
 
 #[test]
-fn backups_restore_and_can_be_extended_at_each_level_and_pruned() {
+fn backups_restore_and_can_be_extended_and_pruned() {
     let mut upgraded = Upgraded::start();
     let location = upgraded.folder.join("backups");
     let (at, released) = (location.display(), segments(&location));
@@ -192,7 +165,7 @@ fn backups_restore_and_can_be_extended_at_each_level_and_pruned() {
         cli.ok(&format!("backup verify {at} --all"));
     };
     extend(&upgraded.cli, 10);
-    upgraded.raise_level();
+    while_stopped(&mut upgraded.node, || {});
     let cli = &upgraded.cli;
     extend(cli, 11);
     for (id, end) in [(first, 5), (second, 10)] {
@@ -204,14 +177,4 @@ fn backups_restore_and_can_be_extended_at_each_level_and_pruned() {
     assert_eq!(cli.json(&format!("backup list {at}")).as_array().unwrap().len(), 1);
     assert!(segments(&location).iter().any(|path| released.contains(path)));
     check_restore(&at.to_string(), 12);
-}
-
-#[test]
-fn an_encryption_key_without_effect_is_reported() {
-    let Upgraded { mut node, cli, .. } = Upgraded::start();
-    node.terminate().unwrap();
-    node.restart_with(&format!("secrets.encryption.keys={}", "k".repeat(32))).unwrap();
-    cli.shows("cluster status", "stored in plain text");
-    cli.ok("cluster upgrade");
-    wait_until("the warning ends", || Ok((!cli.ok("cluster status").contains("plain text")).then_some(()))).unwrap();
 }

@@ -68,7 +68,7 @@ fn assert_whole(node: &Node) {
 }
 
 #[test]
-fn data_of_a26beba_opens_whole_and_keeps_its_level_until_it_is_raised() {
+fn data_of_a26beba_opens_whole_at_the_lowest_served_level() {
     let mut node = start_on_fixture("a26beba");
     let producer: BaseProducer = client::config(&node).set("transactional.id", "payer").create().unwrap();
     producer.init_transactions(CLIENT_TIMEOUT).unwrap();
@@ -77,14 +77,11 @@ fn data_of_a26beba_opens_whole_and_keeps_its_level_until_it_is_raised() {
     producer.commit_transaction(CLIENT_TIMEOUT).unwrap();
     assert_whole(&node);
 
-    upgrade(&node, &["--dry-run"], true, "All nodes support level 5");
-    upgrade(&node, &["--level", "99"], false, "supports levels 1 to 5");
-    while_stopped(&mut node, || {});
-    assert_eq!((metric(&node, FORMAT_LEVEL), node.data().join(".goatq-format").exists()), (1, false));
-
-    upgrade(&node, &[], true, "from 1 to 5");
+    upgrade(&node, &[], true, "nothing to do");
+    upgrade(&node, &["--level", "99"], false, "supports levels 5 to 5");
     while_stopped(&mut node, || {});
     assert_eq!(metric(&node, FORMAT_LEVEL), 5);
+    assert_eq!(std::fs::read_to_string(node.data().join(".goatq-format")).unwrap(), "5\n");
     upgrade(&node, &["--level", "1"], false, "cannot be lowered");
     assert_whole(&node);
 }
