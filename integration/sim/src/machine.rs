@@ -89,7 +89,6 @@ impl State {
             is_starting: false,
             running: None,
             operator: OperatorState::default(),
-            first_format_level: if seed[0] % 2 == 0 { LATEST_FORMAT_LEVEL } else { 1 + i16::from(seed[1] % 4) },
             store: None,
         }
     }
@@ -301,6 +300,7 @@ impl Machine {
             offload: Offload::Inline,
             loggers: Loggers::detached(),
             seed,
+            first_format_level: if seed[0] % 2 == 0 { LATEST_FORMAT_LEVEL } else { 1 + i16::from(seed[1] % 4) },
             store: None,
             planted: self.planted,
         })

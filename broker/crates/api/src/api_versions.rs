@@ -4,7 +4,6 @@
 //! reached the wrong cluster or node). The version list is derived entirely from the API table.
 
 use goatq_controller::feature::{ELIGIBLE_LEADER_REPLICAS_VERSION, FeatureRange, METADATA_VERSION, SupportedFeatures};
-use goatq_controller::format::FORMAT_FEATURE;
 use goatq_protocol::message::api_versions::{
     ApiVersion, ApiVersionsRequest, ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey,
 };

@@ -16,7 +16,7 @@ use goatq_runtime::resources::{Pool, Resource};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::error::{OVER_LIMIT, Result, UNAVAILABLE, UNSUPPORTED};
+use crate::error::{OVER_LIMIT, Result, UNAVAILABLE};
 use crate::metrics::{SqsCollector, SqsMetrics};
 use crate::mover;
 use crate::queue::{Queue, QueueCache};
