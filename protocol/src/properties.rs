@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::text::decode_lossy;
+use crate::text::{self, TextError};
 
 /// The only characters that Java treats as whitespace in this format.
 const BLANKS: [char; 3] = [' ', '\t', '\u{c}'];
@@ -24,29 +24,43 @@ pub struct Property {
     pub is_unfinished: bool,
 }
 
-/// A malformed Unicode escape. The message omits the entry, which may be a secret.
+/// Why a file cannot be read. The message omits the entry, which may be a secret.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("line {line} has a \\u escape without four hexadecimal digits; write a backslash as \\\\")]
-pub struct PropertiesError {
-    /// The line on which the entry starts.
-    pub line: usize,
+pub enum PropertiesError {
+    /// The file is not text.
+    #[error(transparent)]
+    Text(#[from] TextError),
+    /// A Unicode escape is malformed.
+    #[error("line {line} has a \\u escape without four hexadecimal digits; write a backslash as \\\\")]
+    Escape {
+        /// The line on which the entry starts.
+        line: usize,
+    },
 }
 
 /// Returns the last value of each key in a file.
 ///
 /// # Errors
-/// Fails on the first malformed Unicode escape.
+/// Fails if the file cannot be decoded, and on the first malformed Unicode escape.
 pub fn parse(content: &[u8]) -> Result<BTreeMap<String, String>, PropertiesError> {
     let pair = |entry: Property| match entry.has_invalid_escape {
-        true => Err(PropertiesError { line: entry.line }),
+        true => Err(PropertiesError::Escape { line: entry.line }),
         false => Ok((entry.key, entry.value)),
     };
-    entries(&decode(content)).into_iter().map(pair).collect()
+    entries(&decode(content)?).into_iter().map(pair).collect()
 }
 
-/// Decodes a configuration file with [`decode_lossy`] and converts its line ends to `\n`.
-pub fn decode(content: &[u8]) -> String {
-    normalize_line_ends(&decode_lossy(content))
+/// Decodes a configuration file, and converts its line ends to `\n`.
+///
+/// # Errors
+/// See [`text::decode_or_latin1`].
+pub fn decode(content: &[u8]) -> Result<String, TextError> {
+    text::decode_or_latin1(content).map(|text| normalize_line_ends(&text))
+}
+
+/// Like [`decode`], for an environment variable. That cannot hold UTF-16, which has zero bytes.
+pub fn decode_variable(value: &[u8]) -> String {
+    normalize_line_ends(&text::utf8_or_latin1(text::bytes_without_mark(value)))
 }
 
 fn normalize_line_ends(text: &str) -> String {

@@ -48,12 +48,13 @@ fn parsed<T: FromStr>(properties: &Properties, key: &str, default: T) -> Result<
 #[expect(clippy::disallowed_methods, reason = "configuration files are not on a log disk")]
 fn read_text(path: &str) -> Result<String, SaslError> {
     let _reading = crate::reads::reading(path);
+    let unreadable = |error: &dyn std::error::Error| SaslError::Config(format!("cannot read {path}: {error}"));
     let mut bytes = Vec::new();
     match std::fs::File::open(path).and_then(|file| file.take(MAX_DOCUMENT_BYTES + 1).read_to_end(&mut bytes)) {
         Ok(length) if length as u64 > MAX_DOCUMENT_BYTES => {
             Err(SaslError::Config(format!("{path} is larger than {MAX_DOCUMENT_BYTES} bytes")))
         }
-        Ok(_) => Ok(goatq_protocol::text::decode_lossy(&bytes)),
-        Err(error) => Err(SaslError::Config(format!("cannot read {path}: {error}"))),
+        Ok(_) => goatq_protocol::text::decode_or_latin1(&bytes).map_err(|error| unreadable(&error)),
+        Err(error) => Err(unreadable(&error)),
     }
 }

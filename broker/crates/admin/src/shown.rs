@@ -4,14 +4,15 @@
 
 use std::borrow::Cow;
 
+use goatq_protocol::text::bytes_without_mark;
+
 /// Whether the bytes are UTF-8 without control characters other than tabs and line ends.
 pub fn is_text(bytes: &[u8]) -> bool {
     str::from_utf8(bytes).is_ok_and(|text| text.chars().all(|it| !it.is_control() || "\t\r\n".contains(it)))
 }
 
 pub(crate) fn starts_like_json(bytes: &[u8]) -> bool {
-    let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
-    matches!(bytes.trim_ascii_start(), [b'{' | b'[' | b'"', ..])
+    matches!(bytes_without_mark(bytes).trim_ascii_start(), [b'{' | b'[' | b'"', ..])
 }
 
 pub(crate) fn to_hex(bytes: &[u8]) -> String {

@@ -91,7 +91,7 @@ impl StoreSettings {
         if options.iter().any(|(name, value)| is_endpoint(name) && value.starts_with("http://")) {
             options.entry("allow_http".to_owned()).or_insert_with(|| "true".to_owned());
         }
-        inline_service_account(&mut options);
+        inline_service_account(&mut options)?;
         let secrets = Secrets::of(&options);
         let failed = |error: object_store::Error| ObjectError::settings(secrets.describe(&error));
         let backoff = BackoffConfig { max_backoff: MAX_BACKOFF, ..BackoffConfig::default() };
@@ -120,16 +120,18 @@ impl StoreSettings {
 }
 
 /// Passes a Google service account file by content if it has a byte order mark or is UTF-16, which the client cannot
-/// read. The client reports all other errors of the file.
-fn inline_service_account(options: &mut Options) {
+/// read. The client reports the errors of the file other than its encoding.
+fn inline_service_account(options: &mut Options) -> Result<()> {
     let [path, key] = [GoogleConfigKey::ServiceAccount, GoogleConfigKey::ServiceAccountKey];
     let content = options.get(path.as_ref()).and_then(|file| goatq_security::providers::read_file(file.as_ref()).ok());
-    let decoded =
-        content.and_then(|bytes| goatq_protocol::text::decode(&bytes).ok().filter(|text| text.as_bytes() != bytes));
-    if let Some(text) = decoded.filter(|_| !options.contains_key(key.as_ref())) {
+    let Some(content) = content else { return Ok(()) };
+    let text = goatq_protocol::text::decode(&content)
+        .map_err(|error| ObjectError::settings(format!("cannot read the file of {}: {error}", path.as_ref())))?;
+    if text.as_bytes() != content && !options.contains_key(key.as_ref()) {
         options.remove(path.as_ref());
         options.insert(key.as_ref().to_owned(), text);
     }
+    Ok(())
 }
 
 impl fmt::Display for StoreSettings {

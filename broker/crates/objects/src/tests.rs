@@ -160,6 +160,16 @@ fn settings_and_errors_show_no_secret() {
 }
 
 #[test]
+#[expect(clippy::disallowed_methods, reason = "the test writes the file that it reads")]
+fn a_service_account_in_unmarked_utf16_is_refused_with_the_remedy() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, b"{\0}\0").unwrap();
+    let options = [("service_account", file.path().to_str().unwrap()), ("base_url", "http://127.0.0.1:1")];
+    let error = Bucket::open(&settings("gs://b", &options).unwrap()).err().unwrap().to_string();
+    assert!(error.contains("google_service_account") && error.contains("save it as UTF-8"), "{error}");
+}
+
+#[test]
 fn a_mistyped_url_is_no_directory() {
     let mistyped = r#"s3:/b s3:b S3//b s3;//b s3:\\b s3:///b "s3:/b" gs:/b az:c gcs://b https:/host nas:/backups
         arn:aws:s3:::b file://mnt/backups file//mnt"#;

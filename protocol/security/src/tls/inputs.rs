@@ -7,7 +7,7 @@ use std::io::{self, Read};
 use std::path::Path;
 use std::sync::Arc;
 
-use goatq_protocol::text::{self, Encoding};
+use goatq_protocol::text;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::TlsError;
@@ -135,12 +135,20 @@ fn append_file(path: &Path, bytes: &mut Vec<u8>) -> io::Result<()> {
     if bytes.len() + content.len() > MAX_STORE_BYTES {
         return Err(io::Error::other(format!("it is larger than {MAX_STORE_BYTES} bytes")));
     }
-    // No PKCS12 or JKS store starts as UTF-16 does.
-    match Encoding::detect(&content) {
-        (Encoding::Utf8, content) => bytes.extend_from_slice(content),
-        _ => bytes.extend_from_slice(text::decode_lossy(&content).as_bytes()),
+    match text::decode(&content) {
+        Ok(text) => bytes.extend_from_slice(text.as_bytes()),
+        // In a directory, the other files would hide that this one has been skipped.
+        Err(error) if is_wide_pem(&content) => return Err(io::Error::other(error)),
+        // A PKCS12 or JKS store, which is never valid UTF-8, or PEM with comments in Latin-1.
+        Err(_) => bytes.extend_from_slice(&content),
     }
     Ok(())
+}
+
+/// Returns whether the content has PEM in UTF-16 or UTF-32.
+fn is_wide_pem(content: &[u8]) -> bool {
+    let text = String::from_utf8_lossy(content);
+    !text.contains("-----BEGIN") && text.replace('\0', "").contains("-----BEGIN")
 }
 
 type ReadInputs = fn(&Properties) -> Result<Inputs, TlsError>;

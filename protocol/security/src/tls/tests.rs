@@ -103,6 +103,23 @@ fn pem_files_in_utf16_are_read() {
 }
 
 #[test]
+#[expect(clippy::disallowed_methods, reason = "the test writes the files that it reads")]
+fn pem_in_utf32_or_unmarked_utf16_is_refused_also_in_a_directory() {
+    let dir = tempfile::tempdir().unwrap();
+    let text = fs::read_to_string(file("ca.crt")).unwrap();
+    fs::write(dir.path().join("a.crt"), [b"# Gr\xf6\xdfe\n", text.as_bytes()].concat()).unwrap();
+    let properties = Properties::from([("ssl.ca.location".to_owned(), dir.path().display().to_string())]);
+    ClientTls::new(&properties).unwrap();
+    let utf16 = Vec::from_iter(text.encode_utf16().flat_map(u16::to_le_bytes));
+    let utf32 = format!("\u{feff}{text}").chars().map(u32::from).flat_map(u32::to_le_bytes).collect();
+    for content in [utf16, utf32] {
+        fs::write(dir.path().join("b.crt"), content).unwrap();
+        let error = ClientTls::new(&properties).unwrap_err().to_string();
+        assert!(error.contains("save it as UTF-8"), "{error}");
+    }
+}
+
+#[test]
 fn errors_name_the_setting_and_the_cause() {
     for (changes, expected) in [
         ("key.location=absent", "ssl.key.location: absent cannot be read: No such file"),

@@ -110,7 +110,7 @@ pub(super) fn from_flags(pairs: &[String]) -> anyhow::Result<Properties> {
 pub(crate) fn read_file(path: &Path) -> anyhow::Result<Properties> {
     let content = providers::read_file(path)?;
     let all = parse_file(&content)?;
-    for entry in properties::entries(&properties::decode(&content)) {
+    for entry in properties::entries(&properties::decode(&content)?) {
         let ignoring = format!("ignoring {} in line {} of {}", entry.key, entry.line, path.display());
         if canonical(&entry.key) == SERVERS && all.get(SERVERS) != Some(&entry.value) {
             warn(&format!("{ignoring}, because another line names the brokers too"));

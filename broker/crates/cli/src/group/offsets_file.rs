@@ -101,7 +101,6 @@ fn parse(content: &[u8]) -> anyhow::Result<Vec<Row>> {
     let is_workbook = content.starts_with(b"PK\x03\x04") || content.starts_with(b"\xd0\xcf\x11\xe0");
     ensure!(!is_workbook, "it is a spreadsheet's workbook; save it as CSV");
     let text = goatq_protocol::text::decode(content)?;
-    ensure!(!text.contains('\0'), "it is binary, or mixes UTF-16 with UTF-8; save it as UTF-8");
     let mut parser = Parser::default();
     // The first Macs ended lines with CR alone, and Excel still offers that.
     let line_end = if text.trim_end().contains('\n') { '\n' } else { '\r' };

@@ -1,51 +1,55 @@
 //! Splits the input of `topic produce` into lines.
 //!
-//! Only a byte order mark in front of a line of text changes any byte: the mark is dropped, and UTF-16 or UTF-32 is
-//! converted to UTF-8. All other input may be binary, and passes unchanged.
+//! Only a byte order mark in front of a line of text changes any byte: the mark is dropped, and UTF-16 is converted to
+//! UTF-8. The mark of UTF-32 is refused. All other input may be binary, and passes unchanged.
 
 use std::io::{self, BufRead, BufReader, Cursor, Read};
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, anyhow, ensure};
 use bytes::Bytes;
-use goatq_protocol::text::Encoding;
+use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE};
+use goatq_protocol::text;
 
 /// The lines of one read of this size go out together.
 const INPUT_BUFFER_BYTES: usize = 512 << 10;
 const MAX_LINES_PER_READ: usize = 10_000;
 pub(crate) const MAX_LINE_BYTES: usize = 64 << 20;
+const READ_FAILED: &str = "cannot read standard input";
 
 pub(super) struct Lines<R> {
     /// The bytes that were read to detect the encoding. They precede `input`.
     head: Cursor<Vec<u8>>,
     input: BufReader<R>,
     /// UTF-8 stands for any bytes.
-    encoding: Encoding,
+    encoding: &'static Encoding,
     lines_read: usize,
 }
 
 impl<R: Read> Lines<R> {
     pub(super) fn new(input: R) -> Self {
         let input = BufReader::with_capacity(INPUT_BUFFER_BYTES, input);
-        Self { head: Cursor::default(), input, encoding: Encoding::Utf8, lines_read: 0 }
+        Self { head: Cursor::default(), input, encoding: UTF_8, lines_read: 0 }
     }
 
     /// Waits for the first line and applies its byte order mark. Returns a warning if the input may be misread.
-    pub(super) fn detect_encoding(&mut self) -> io::Result<Option<String>> {
+    pub(super) fn detect_encoding(&mut self) -> anyhow::Result<Option<String>> {
         let mut head = Vec::new();
-        read_line(&mut self.input, Encoding::Utf8, &mut head)?;
-        let (encoding, unmarked) = Encoding::detect(&head);
+        read_line(&mut self.input, UTF_8, &mut head).context(READ_FAILED)?;
+        let (encoding, unmarked) =
+            text::split_mark(&head).map_err(|error| anyhow!("standard input: {error}, or pass --raw"))?;
         let mark_len = head.len() - unmarked.len();
         let warning = if mark_len == 0 {
-            let is_wide = encoding != Encoding::Utf8 && is_wide_ascii(&head, encoding);
-            is_wide.then(|| format!("the input looks like {encoding} without a byte order mark"))
+            let is_wide = is_wide_ascii(&head, UTF_16LE) || is_wide_ascii(&head, UTF_16BE);
+            is_wide.then(|| "the input looks like UTF-16 without a byte order mark".to_owned())
         } else {
-            read_line(&mut self.input, encoding, &mut head)?;
+            read_line(&mut self.input, encoding, &mut head).context(READ_FAILED)?;
             let is_text = is_text(&head[mark_len..], encoding);
             if is_text {
                 head.drain(..mark_len);
                 self.encoding = encoding;
             }
-            (!is_text).then(|| format!("the input starts with a {encoding} byte order mark, but not with text"))
+            (!is_text)
+                .then(|| format!("the input starts with a {} byte order mark, but not with text", encoding.name()))
         };
         self.head = Cursor::new(head);
         Ok(warning.map(|cause| format!("{cause}, so it is written unchanged. Save text as UTF-8, or pass --raw.")))
@@ -56,15 +60,15 @@ impl<R: Read> Lines<R> {
         let mut lines = Vec::new();
         while lines.is_empty() || (lines.len() < MAX_LINES_PER_READ && self.input.buffer().contains(&b'\n')) {
             let mut line = Vec::new();
-            read_line(&mut (&mut self.head).chain(&mut self.input), self.encoding, &mut line)
-                .context("cannot read standard input")?;
+            read_line(&mut (&mut self.head).chain(&mut self.input), self.encoding, &mut line).context(READ_FAILED)?;
             if line.is_empty() {
                 break;
             }
             self.lines_read += 1;
             ensure!(line.len() <= MAX_LINE_BYTES, "a line is longer than {MAX_LINE_BYTES} bytes");
-            if self.encoding != Encoding::Utf8 {
-                line = self.encoding.decode(&line).with_context(|| format!("line {}", self.lines_read))?.into_bytes();
+            if self.encoding != UTF_8 {
+                let decoded = text::decode_as(self.encoding, &line);
+                line = decoded.with_context(|| format!("line {}", self.lines_read))?.into_owned().into();
             }
             if line.pop_if(|last| *last == b'\n').is_some() {
                 line.pop_if(|last| *last == b'\r');
@@ -76,8 +80,14 @@ impl<R: Read> Lines<R> {
 }
 
 /// Extends `line` until it ends with a line feed, exceeds the limit, or the input ends.
-fn read_line(input: &mut impl BufRead, encoding: Encoding, line: &mut Vec<u8>) -> io::Result<()> {
-    let line_feed = encoding.line_feed();
+fn read_line(input: &mut impl BufRead, encoding: &'static Encoding, line: &mut Vec<u8>) -> io::Result<()> {
+    let line_feed: &[u8] = if encoding == UTF_16LE {
+        b"\n\0"
+    } else if encoding == UTF_16BE {
+        b"\0\n"
+    } else {
+        b"\n"
+    };
     loop {
         // The byte of a line feed also occurs inside other characters, so complete the code unit.
         let missing = line.len().next_multiple_of(line_feed.len()) - line.len();
@@ -90,15 +100,15 @@ fn read_line(input: &mut impl BufRead, encoding: Encoding, line: &mut Vec<u8>) -
 }
 
 /// Nearly all bytes are valid UTF-16, so a line in it must also have an ASCII character, such as its line feed.
-fn is_text(line: &[u8], encoding: Encoding) -> bool {
-    encoding.decode(line).is_ok_and(|text| {
-        !text.contains('\0') && (encoding == Encoding::Utf8 || text.is_empty() || text.contains(|c: char| c.is_ascii()))
+fn is_text(line: &[u8], encoding: &'static Encoding) -> bool {
+    text::decode_as(encoding, line).is_ok_and(|text| {
+        !text.contains('\0') && (encoding == UTF_8 || text.is_empty() || text.contains(|c: char| c.is_ascii()))
     })
 }
 
-/// Returns whether the line starts with four printable ASCII characters in this encoding.
-fn is_wide_ascii(line: &[u8], encoding: Encoding) -> bool {
-    let start = line.get(..4 * encoding.line_feed().len()).and_then(|start| encoding.decode(start).ok());
+/// Returns whether the line starts with four printable ASCII characters in this form of UTF-16.
+fn is_wide_ascii(line: &[u8], encoding: &'static Encoding) -> bool {
+    let start = line.get(..8).and_then(|start| text::decode_as(encoding, start).ok());
     start.is_some_and(|start| start.chars().all(|c| c == ' ' || c.is_ascii_graphic()))
 }
 
@@ -118,12 +128,10 @@ mod tests {
     fn marked_text_gives_the_same_lines_in_every_encoding() {
         // The code units of the second line contain the byte of a line feed.
         let text = "\u{feff}sku-1,10\r\n上\u{a05}\u{100}\u{a05}🐐\n\nlast";
-        let inputs: [Vec<u8>; 5] = [
+        let inputs: [Vec<u8>; 3] = [
             text.into(),
             text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
             text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
-            text.chars().map(u32::from).flat_map(u32::to_le_bytes).collect(),
-            text.chars().map(u32::from).flat_map(u32::to_be_bytes).collect(),
         ];
         let expected = ["sku-1,10", "上\u{a05}\u{100}\u{a05}🐐", "", "last"].map(Bytes::from).to_vec();
         for input in inputs {
@@ -148,6 +156,15 @@ mod tests {
             let (lines, warning) = split(input, 1);
             assert_eq!(lines.join(&b'\n'), input);
             assert_eq!(warning.map(|warning| named.is_some_and(|name| warning.contains(name))), named.map(|_| true));
+        }
+    }
+
+    #[test]
+    fn utf32_is_not_read_as_utf16() {
+        for bytes in [u32::to_le_bytes, u32::to_be_bytes] {
+            let input: Vec<u8> = "\u{feff}a\nb\n".chars().map(u32::from).flat_map(bytes).collect();
+            let error = Lines::new(&input[..]).detect_encoding().unwrap_err().to_string();
+            assert_eq!(error, "standard input: the text is in UTF-32; save it as UTF-8, or pass --raw");
         }
     }
 

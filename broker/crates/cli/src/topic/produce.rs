@@ -165,7 +165,7 @@ impl Input {
         if reads_input
             && !self.raw
             && !typed
-            && let Some(warning) = input.detect_encoding().context("cannot read standard input")?
+            && let Some(warning) = input.detect_encoding()?
         {
             eprintln!("warning: {warning}");
         }

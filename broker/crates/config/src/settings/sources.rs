@@ -6,6 +6,7 @@ mod bitnami;
 mod image;
 
 use std::collections::BTreeMap;
+use std::io;
 use std::path::{Path, PathBuf};
 
 use goatq_protocol::properties::{decode, parse};
@@ -95,11 +96,12 @@ impl Sources {
 
     /// Reads the file that `variable` names.
     fn read_secret(&mut self, variable: &str, path: &Path) -> Option<String> {
-        let content = read_file(path).map_err(|error| {
+        let text = read_file(path).and_then(|content| decode(&content).map_err(io::Error::other));
+        let text = text.map_err(|error| {
             // The message omits the file name, in case the variable holds the secret itself.
             self.fail(variable, format!("cannot read the file that it names: {error}"));
         });
-        Some(decode(&content.ok()?).trim().to_owned())
+        Some(text.ok()?.trim().to_owned())
     }
 
     /// Claims the variables that values refer to through a config provider.

@@ -23,12 +23,11 @@ fn every_way_to_save_a_file_gives_the_same_offsets() {
     ];
     for file in files {
         for line_end in ["\n", "\r\n", "\r", "\r\r\n"] {
-            for mark in ["", "\u{feff}"] {
-                let text = mark.to_owned() + &file.replace('\n', line_end);
-                let utf16 = |bytes: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(bytes).collect::<Vec<_>>();
-                for content in [text.as_bytes(), &utf16(u16::to_le_bytes), &utf16(u16::to_be_bytes)] {
-                    assert_eq!(lines(content), ["a,0,5", "b,1,9007199254740993"], "{text:?}");
-                }
+            let text = file.replace('\n', line_end);
+            let marked = format!("\u{feff}{text}");
+            let utf16 = |bytes: fn(u16) -> [u8; 2]| marked.encode_utf16().flat_map(bytes).collect::<Vec<_>>();
+            for content in [text.as_bytes(), marked.as_bytes(), &utf16(u16::to_le_bytes), &utf16(u16::to_be_bytes)] {
+                assert_eq!(lines(content), ["a,0,5", "b,1,9007199254740993"], "{text:?}");
             }
         }
     }
@@ -75,7 +74,7 @@ fn a_file_in_doubt_is_refused_with_the_cause() {
         (b"topic,partition,offset\n", "no offsets"),
         (b"", "no offsets"),
         (b"m\xfcller,t,0,1", "save it as UTF-8"),
-        (b"t,0,1\nt\0,\x001\0,\x001\0", "mixes UTF-16"),
+        (b"t,0,1\nt\0,\x001\0,\x001\0", "UTF-16 without a byte order mark do; save it as UTF-8"),
         (b"PK\x03\x04\x14\0", "save it as CSV"),
     ];
     for (content, cause) in cases {

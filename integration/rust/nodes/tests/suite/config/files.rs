@@ -20,6 +20,17 @@ fn encodings_and_line_ends_give_the_same_settings() {
 }
 
 #[test]
+fn utf32_and_unmarked_utf16_are_refused_with_the_remedy() {
+    let utf16: Vec<u8> = "node.id: 3\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let utf32: Vec<u8> = "\u{feff}node.id: 3\n".chars().map(u32::from).flat_map(u32::to_le_bytes).collect();
+    for name in ["a.properties", "a.yaml"] {
+        for content in [&utf16, &utf32] {
+            Host::new("").file(name, content).rejects(&format!("-c {name}"), &[name, "save it as UTF-8"]);
+        }
+    }
+}
+
+#[test]
 fn yaml_strings_stay_as_written() {
     for word in ["no", "On", "1.10", "007", "0x1F", "1e3", "1_000"] {
         let text = format!("broker.rack: &a {word}\nlog: {{dirs: [*a, y], preallocate: yes}}\nnum.partitions: 0x10\n");

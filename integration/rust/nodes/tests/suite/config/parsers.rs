@@ -1,5 +1,6 @@
 //! Properties files and config providers.
 
+use goatq_security::properties::PropertiesError;
 use goatq_security::{Properties, properties, providers};
 use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;
@@ -31,7 +32,7 @@ fn properties_follow_javas_rules() {
         assert_eq!(properties::parse(content), Ok(Properties::from([(key.into(), value.into())])), "{content:?}");
     }
     for content in ["\na=C:\\users", "\ra=\\u41", "\r\na=\\u+041"] {
-        assert_eq!(properties::parse(content.as_bytes()).unwrap_err().line, 2);
+        assert_eq!(properties::parse(content.as_bytes()), Err(PropertiesError::Escape { line: 2 }));
     }
 }
 
@@ -90,11 +91,12 @@ proptest! {
         let text = text.replace('\n', &line_end);
         let marked = format!("\u{feff}{text}");
         let mut files: Vec<Vec<u8>> = vec![text.chars().map(|c| u8::try_from(c).unwrap()).collect()];
-        for text in [text, marked] {
-            files.push(text.encode_utf16().flat_map(u16::to_le_bytes).collect());
-            files.push(text.encode_utf16().flat_map(u16::to_be_bytes).collect());
-            files.push(text.into_bytes());
+        for bytes in [u16::to_le_bytes, u16::to_be_bytes] {
+            files.push(marked.encode_utf16().flat_map(bytes).collect());
+            let unmarked: Vec<u8> = text.encode_utf16().flat_map(bytes).collect();
+            prop_assert!(properties::parse(&unmarked).unwrap_err().to_string().ends_with("save it as UTF-8"));
         }
+        files.extend([text.into_bytes(), marked.into_bytes()]);
         for file in files {
             prop_assert_eq!(&properties::parse(&file), &expected);
         }
