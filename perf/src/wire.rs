@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use bytes::{Bytes, BytesMut};
 use goatq_protocol::client::{ClientCodec, decode_correlated, response_length};
+use goatq_protocol::host_port::HostPort;
 use goatq_protocol::message::{ApiVersionsRequest, ApiVersionsResponse};
 use goatq_protocol::wire::{Request, VersionRange, Versioned};
 use goatq_protocol::{ApiKey, ErrorCode, frame, typed};
@@ -56,17 +57,19 @@ impl Connection {
     /// Connects to the first of a list of brokers that responds.
     pub(crate) async fn open(addresses: &str) -> Result<Self> {
         let mut addresses = typed::addresses(addresses).map_err(anyhow::Error::msg)?;
-        let (last_host, last_port) = addresses.pop().context("no address")?;
-        for (host, port) in addresses {
-            if let Ok(connection) = within(BOOTSTRAP_TIMEOUT, Box::pin(Self::open_one(&host, port))).await {
+        let last = addresses.pop().context("no address")?;
+        for address in addresses {
+            if let Ok(connection) = within(BOOTSTRAP_TIMEOUT, Box::pin(Self::open_one(&address))).await {
                 return Ok(connection);
             }
         }
-        Self::open_one(&last_host, last_port).await
+        Self::open_one(&last).await
     }
 
-    async fn open_one(host: &str, port: u16) -> Result<Self> {
-        let stream = TcpStream::connect((host, port)).await.with_context(|| format!("connecting to {host}:{port}"))?;
+    async fn open_one(address: &HostPort) -> Result<Self> {
+        let host = address.host.as_str();
+        let stream =
+            TcpStream::connect((host, address.port)).await.with_context(|| format!("connecting to {address}"))?;
         stream.set_nodelay(true)?;
         let (read, write) = security::encrypt(stream, host).await?;
         let codec = ClientCodec::new("goatq-perf");

@@ -10,6 +10,7 @@ pub mod client;
 mod error_code;
 pub mod frame;
 pub mod header;
+pub mod host_port;
 pub mod message;
 pub mod properties;
 pub mod record;

@@ -8,6 +8,8 @@ use std::time::Duration;
 
 use jiff::{Span, SpanRelativeTo};
 
+use crate::host_port::{HostPort, without_listener_name};
+
 const DEFAULT_PORT: u16 = 9092;
 const TIME_UNITS: [(&str, Duration); 5] = [
     ("us", Duration::from_micros(1)),
@@ -132,20 +134,20 @@ fn in_unit_of(key: &str, value: &str) -> Result<Option<String>, String> {
 ///
 /// # Errors
 /// Fails if the port is no number.
-pub fn address(text: &str) -> Result<(String, u16), String> {
-    let address = text.split_once("://").map_or(text, |(_, address)| address);
-    let (host, port) = match address.rsplit_once(':').filter(|_| !address.ends_with(']')) {
-        Some((host, port)) => (host, port.parse().map_err(|_| format!("{text} is not host:port"))?),
-        None => (address, DEFAULT_PORT),
-    };
-    Ok((if host.is_empty() { "localhost" } else { host.trim_matches(['[', ']']) }.to_owned(), port))
+pub fn address(text: &str) -> Result<HostPort, String> {
+    let mut address = without_listener_name(text).to_owned();
+    if !address.contains(':') || address.ends_with(']') {
+        address += &format!(":{DEFAULT_PORT}");
+    }
+    let address = HostPort::parse(&address).ok_or_else(|| format!("{text} is not host:port"))?;
+    Ok(if address.host.is_empty() { HostPort::new("localhost", address.port) } else { address })
 }
 
 /// Parses bootstrap servers that commas separate.
 ///
 /// # Errors
 /// Fails if the list is empty, or an address is invalid.
-pub fn addresses(text: &str) -> Result<Vec<(String, u16)>, String> {
+pub fn addresses(text: &str) -> Result<Vec<HostPort>, String> {
     let mut servers = text.split(',').map(str::trim).filter(|server| !server.is_empty()).peekable();
     servers.peek().ok_or("no bootstrap server specified")?;
     servers.map(address).collect()
@@ -217,7 +219,7 @@ mod tests {
     #[test]
     fn bootstrap_addresses() {
         let expected = [("a", 1), ("b", 9092), ("::1", 2), ("::1", 9092), ("localhost", 3)];
-        let expected = expected.map(|(host, port)| (host.to_owned(), port));
+        let expected = expected.map(|(host, port)| HostPort::new(host, port));
         assert_eq!(addresses("SSL://a:1, b,[::1]:2,[::1],:3,").unwrap(), expected);
         assert!(addresses("a:port").is_err() && addresses(" ").is_err());
     }

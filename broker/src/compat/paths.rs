@@ -12,8 +12,8 @@ pub mod config {
     pub mod broker {
         pub use goatq_config::broker::{
             BrokerConfig, CleanerConfig, ConsumerGroupConfig, FetchConfig, GroupConfig, IdentityConfig, LogConfig,
-            NetworkConfig, OffsetsConfig, ProducerConfig, QuorumAddress, QuorumConfig, ReplicationConfig,
-            ShareGroupConfig, ShareStateConfig, TopicDefaults, TransactionConfig,
+            NetworkConfig, OffsetsConfig, ProducerConfig, QuorumConfig, ReplicationConfig, ShareGroupConfig,
+            ShareStateConfig, TopicDefaults, TransactionConfig,
         };
     }
 

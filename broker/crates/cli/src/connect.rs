@@ -19,6 +19,7 @@ use goatq_net::client::{Client, ClientError};
 use goatq_net::dialer;
 use goatq_net::transport::Transport;
 use goatq_protocol::client::{ClientCodec, ResponseError};
+use goatq_protocol::host_port::HostPort;
 use goatq_protocol::message::{DescribeClusterRequest, MetadataRequest};
 use goatq_security::client::ClientSecurity;
 use goatq_security::sasl::SaslError;
@@ -389,7 +390,7 @@ pub(crate) fn variable(name: &str) -> Option<String> {
 
 struct TcpConnector {
     /// The bootstrap brokers.
-    servers: Vec<(String, u16)>,
+    servers: Vec<HostPort>,
     security: Arc<ClientSecurity>,
     accepts_old_kafka: bool,
 }
@@ -399,7 +400,7 @@ impl TcpConnector {
     async fn open(&self, host: &str, port: u16, probe: bool) -> io::Result<Box<dyn Connection>> {
         match self.client(host, port, probe).await {
             Ok(client) => Ok(Box::new(client)),
-            Err(error) => Err(io::Error::new(error.kind(), format!("{host}:{port}: {error}"))),
+            Err(error) => Err(io::Error::new(error.kind(), format!("{}: {error}", HostPort::new(host, port)))),
         }
     }
 
@@ -441,7 +442,7 @@ impl Connector for TcpConnector {
                 return self.open(&broker.host, broker.port, false).await;
             }
             let mut failures = Vec::new();
-            for (host, port) in &self.servers {
+            for HostPort { host, port } in &self.servers {
                 match self.open(host, *port, true).await {
                     Err(error) if error.kind() != io::ErrorKind::PermissionDenied => failures.push(error),
                     result => return result,

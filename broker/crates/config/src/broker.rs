@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use goatq_auth::SecurityConfig;
 use goatq_controller::balance::BalanceSettings;
+use goatq_protocol::host_port::HostPort;
 use goatq_runtime::throttle::ThrottleConfig;
 
 use super::listener::Listener;
@@ -61,15 +62,6 @@ pub struct IdentityConfig {
     pub cluster_id: Option<String>,
 }
 
-/// A controller's configured address.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct QuorumAddress {
-    /// Host name or address, IPv6 without brackets.
-    pub host: String,
-    /// TCP port.
-    pub port: u16,
-}
-
 /// The metadata quorum and this node's role in it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QuorumConfig {
@@ -84,9 +76,9 @@ pub struct QuorumConfig {
     /// `controller.listener.names`, in upper case. The first is used to connect to controllers.
     pub listener_names: Vec<String>,
     /// `controller.quorum.voters`, by node id.
-    pub voters: BTreeMap<i32, QuorumAddress>,
+    pub voters: BTreeMap<i32, HostPort>,
     /// `controller.quorum.bootstrap.servers`, without this node itself.
-    pub servers: Vec<QuorumAddress>,
+    pub servers: Vec<HostPort>,
     /// `controller.quorum.auto.join.enable`.
     pub auto_join: bool,
     /// `controller.quorum.election.timeout.ms`.

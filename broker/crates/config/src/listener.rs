@@ -5,6 +5,7 @@ use std::fmt;
 use std::net::IpAddr;
 
 pub use goatq_controller::image::SecurityProtocol;
+use goatq_protocol::host_port::HostPort;
 
 /// An error parsing a listener or the security protocol map.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -73,16 +74,13 @@ impl Listener {
     pub fn parse(text: &str, security: &SecurityMap) -> Result<Self, ListenerError> {
         let malformed = || ListenerError::Form(text.to_owned());
         let (name, address) = text.split_once("://").ok_or_else(malformed)?;
-        let (host, port) = address.rsplit_once(':').ok_or_else(malformed)?;
-        let host = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(host);
-        let is_host_char = |c: char| c.is_ascii_alphanumeric() || "-%._:".contains(c);
+        let HostPort { host, port } = HostPort::parse_strict(address).ok_or_else(malformed)?;
         let name = name.trim().to_ascii_uppercase();
-        if name.is_empty() || !host.chars().all(is_host_char) {
+        if name.is_empty() {
             return Err(malformed());
         }
-        let port = port.trim().parse().map_err(|_| malformed())?;
         let security = *security.0.get(&name).ok_or_else(|| ListenerError::Unmapped(name.clone()))?;
-        Ok(Self { name, host: host.to_owned(), port, security })
+        Ok(Self { name, host, port, security })
     }
 
     /// Returns whether the listener binds all interfaces.
@@ -98,11 +96,7 @@ impl Listener {
 
 impl fmt::Display for Listener {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.host.contains(':') {
-            write!(f, "{}://[{}]:{}", self.name, self.host, self.port)
-        } else {
-            write!(f, "{}://{}:{}", self.name, self.host, self.port)
-        }
+        write!(f, "{}://{}", self.name, HostPort::new(&self.host, self.port))
     }
 }
 

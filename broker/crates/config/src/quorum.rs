@@ -2,30 +2,24 @@
 
 use std::collections::BTreeMap;
 
-use super::broker::QuorumAddress;
+use goatq_protocol::host_port::HostPort;
+
 use super::listener::Listener;
 
 /// Parses `host:port`, with IPv6 addresses in brackets.
 ///
 /// # Errors
 /// Returns a message stating the expected format.
-pub(super) fn address(text: &str) -> Result<QuorumAddress, String> {
-    let malformed = || format!("{text:?} is not host:port");
-    let (host, port) = text.rsplit_once(':').ok_or_else(malformed)?;
-    let host = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(host);
-    let is_host_char = |c: char| c.is_ascii_alphanumeric() || "-%._:".contains(c);
-    let port = port.trim().parse().ok().filter(|port| *port != 0).ok_or_else(malformed)?;
-    if host.is_empty() || !host.chars().all(is_host_char) {
-        return Err(malformed());
-    }
-    Ok(QuorumAddress { host: host.to_owned(), port })
+pub(super) fn address(text: &str) -> Result<HostPort, String> {
+    let address = HostPort::parse_strict(text).filter(|address| !address.host.is_empty() && address.port != 0);
+    address.ok_or_else(|| format!("{text:?} is not host:port"))
 }
 
 /// Parses `id@host:port` entries.
 ///
 /// # Errors
 /// Fails on a malformed entry, or a duplicate id or address.
-pub(super) fn voters<'a>(items: impl Iterator<Item = &'a str>) -> Result<BTreeMap<i32, QuorumAddress>, String> {
+pub(super) fn voters<'a>(items: impl Iterator<Item = &'a str>) -> Result<BTreeMap<i32, HostPort>, String> {
     let mut voters = BTreeMap::new();
     let items: Vec<_> = items.collect();
     for item in &items {
@@ -50,7 +44,7 @@ pub(super) fn voters<'a>(items: impl Iterator<Item = &'a str>) -> Result<BTreeMa
 }
 
 /// Returns whether `address` refers to this local listener.
-pub(super) fn is_own_address(listener: &Listener, address: &QuorumAddress, host_name: &str) -> bool {
+pub(super) fn is_own_address(listener: &Listener, address: &HostPort, host_name: &str) -> bool {
     let local = |host: &str| host.eq_ignore_ascii_case("localhost") || host == host_name || host == "127.0.0.1";
     let same = listener.host.eq_ignore_ascii_case(&address.host);
     listener.port == address.port
@@ -63,7 +57,7 @@ mod tests {
 
     #[test]
     fn parses_addresses_like_kafka() {
-        let at = |host: &str, port| Ok(QuorumAddress { host: host.to_owned(), port });
+        let at = |host: &str, port| Ok(HostPort::new(host, port));
         assert_eq!(address("a.example:9093"), at("a.example", 9093));
         assert_eq!(address("[::1]:1"), at("::1", 1));
         for wrong in ["a", "a:", ":1", "a:0", "a:65536", "a b:1", ""] {

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use goatq_protocol::host_port::HostPort;
+
 use super::BrokerConfig;
 use super::http::{LOGIN_LISTENER, tls_listener};
 use super::layers::Layers;
@@ -174,8 +176,11 @@ impl Rules<'_> {
     /// The same for an HTTP API, whose logins follow a listener.
     fn port_exposure(&mut self, key: &'static str, harm: &str) {
         let address = self.layers.value(key).unwrap_or_default().trim();
-        let Some((host, _)) = address.rsplit_once(':').filter(|_| self.config.quorum.is_broker) else { return };
-        let port = Listener { host: host.trim_matches(['[', ']']).to_owned(), ..tls_listener() };
+        if !self.config.quorum.is_broker {
+            return;
+        }
+        let Some(HostPort { host, .. }) = HostPort::parse(address) else { return };
+        let port = Listener { host, ..tls_listener() };
         let named = self.layers.value(LOGIN_LISTENER).unwrap_or_default().trim();
         let mut logins =
             self.config.network.listeners.iter().filter(|it| named.is_empty() || it.name.eq_ignore_ascii_case(named));
@@ -216,8 +221,8 @@ impl Rules<'_> {
             .map(|key| (key, self.layers.value(key).map(str::trim).filter(|address| !address.is_empty())));
         for (key, address) in [("http.listener", network.http_listener.as_deref())].into_iter().chain(apis) {
             let Some(address) = address else { continue };
-            let port = address.rsplit_once(':').and_then(|(_, port)| port.parse::<u16>().ok());
-            self.require(port.is_some() && !address.contains('/'), key, || format!("{address:?} is not host:port"));
+            let is_valid = HostPort::parse(address).is_some() && !address.contains('/');
+            self.require(is_valid, key, || format!("{address:?} is not host:port"));
         }
         let named = self.layers.value(LOGIN_LISTENER).map(str::trim).filter(|name| !name.is_empty());
         if let Some(name) = named.filter(|_| self.config.quorum.is_broker) {

@@ -15,6 +15,7 @@ use bytestring::ByteString;
 use goatq_controller::image::ProducerIdRanges;
 use goatq_controller::record::MirrorTopicRecord;
 use goatq_partition::{Partition, Writer};
+use goatq_protocol::host_port::HostPort;
 use goatq_protocol::message::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic, PartitionData};
 use goatq_protocol::message::list_offsets::{EARLIEST_TIMESTAMP, LATEST_TIMESTAMP};
 use goatq_protocol::{ErrorCode, PartitionId, Uuid};
@@ -25,7 +26,7 @@ use tokio::time::{Instant, sleep};
 
 use super::cursor::{Cursor, Fault, Fetched, LocalLog, OpenTxn};
 use super::link::{Link, Progress};
-use super::source::{Address, Connection, READ_TIMEOUT, check};
+use super::source::{Connection, READ_TIMEOUT, check};
 use super::{Mirrors, RETRY_BACKOFF, SYNC_INTERVAL, spread};
 
 /// A fetch lists every partition, so it waits for this much data, up to [`MAX_WAIT_MS`], rather than for one record.
@@ -122,7 +123,7 @@ pub(crate) struct Fetcher {
     pub(crate) mirrors: Arc<Mirrors>,
     pub(crate) link: Arc<Link>,
     pub(crate) ids: ProducerIdRanges,
-    pub(crate) address: Address,
+    pub(crate) address: HostPort,
     /// The partitions of [`Lane::Aside`].
     pub(crate) aside: watch::Sender<BTreeSet<PartitionId>>,
 }

@@ -8,6 +8,7 @@ use goatq_config::internal_topic::InternalTopic;
 use goatq_controller::decide::mirrors::{Gaps, MirrorChange};
 use goatq_controller::image::MetadataImage;
 use goatq_controller::record::{MirrorRecord, MirrorTopicRecord, StoppedPartition};
+use goatq_protocol::host_port::HostPort;
 use goatq_protocol::{PartitionId, Uuid};
 use goatq_rpc::mirror::{Exported, MirrorError, MirrorState};
 use goatq_runtime::backoff::ExponentialBackoff;
@@ -19,7 +20,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::access::Copied;
 use super::fetcher::{Assigned, Assignment, Fetcher};
-use super::source::{Address, Source, SourceMetadata};
+use super::source::{Source, SourceMetadata};
 use super::{Mirrors, RETRY_BACKOFF, SYNC_INTERVAL, gaps, reverse, spread};
 
 /// Most messages in one list of problems.
@@ -242,7 +243,7 @@ type RunningFetcher = (watch::Sender<Assignment>, AbortOnDropHandle<()>);
 async fn run_fetchers(mirrors: &Arc<Mirrors>, link: &Arc<Link>) {
     let mut images = mirrors.applied.watch();
     let mut sources = link.metadata.subscribe();
-    let mut fetchers: BTreeMap<(Address, u8), RunningFetcher> = BTreeMap::new();
+    let mut fetchers: BTreeMap<(HostPort, u8), RunningFetcher> = BTreeMap::new();
     loop {
         let (image, source) = (images.borrow_and_update().clone(), sources.borrow_and_update().clone());
         if let (Some(source), Some(ids)) = (source, image.topics.mirrors().producer_ids()) {
@@ -283,12 +284,12 @@ fn assign(
     link: &Link,
     image: &MetadataImage,
     source: &SourceMetadata,
-) -> BTreeMap<Address, Assignment> {
+) -> BTreeMap<HostPort, Assignment> {
     let led = |&(topic_id, index): &PartitionId| {
         image.topics.by_id(&topic_id)?.partition(index).filter(|partition| partition.leader == mirrors.node_id)
     };
     link.progress.lock().retain(|id, _| led(id).is_some());
-    let mut assignments: BTreeMap<Address, Assignment> = BTreeMap::new();
+    let mut assignments: BTreeMap<HostPort, Assignment> = BTreeMap::new();
     for topic in image.topics.mirrors().read_only_topics_of(link.mirror.id) {
         let count = image.topics.by_id(&topic.topic_id).map_or(0, |topic| topic.partition_count());
         for id in (0..count).map(|index| (topic.topic_id, index)) {
@@ -317,7 +318,7 @@ pub(crate) fn locate<'a>(
     source: &'a SourceMetadata,
     topic: &MirrorTopicRecord,
     index: i32,
-) -> Result<(&'a Address, i32), (MirrorState, &'static str)> {
+) -> Result<(&'a HostPort, i32), (MirrorState, &'static str)> {
     let missing = "the source does not list the topic: it was deleted, or the mirror may not describe it";
     let found = source.topics.get(&topic.name).ok_or((MirrorState::Retrying, missing))?;
     if found.topic_id != topic.source_topic_id && !found.topic_id.is_zero() && !topic.source_topic_id.is_zero() {

@@ -10,6 +10,7 @@ use goatq_coordinator::group::error::GroupError;
 use goatq_coordinator::group::request::{
     CommitRequest, FetchRequest, FetchedOffset, OffsetToCommit, TopicOutcomes, TopicToCommit,
 };
+use goatq_protocol::host_port::HostPort;
 use goatq_protocol::message::list_groups::ListedGroup;
 use goatq_protocol::message::offset_fetch::{OffsetFetchResponsePartition, OffsetFetchResponseTopic};
 use goatq_protocol::message::{ListGroupsRequest, OffsetFetchRequest};
@@ -19,7 +20,7 @@ use goatq_rpc::mirror::{CopiedOffsets, EndOffsets, MirrorError};
 use goatq_runtime::resources::Holder;
 
 use super::link::Link;
-use super::source::{Address, SourceMetadata, check};
+use super::source::{SourceMetadata, check};
 use super::status::end_offsets;
 use super::{Mirrors, queues};
 
@@ -33,7 +34,7 @@ pub(crate) async fn list_groups(
     link: &Link,
     source: &SourceMetadata,
     problems: &mut Vec<String>,
-) -> Vec<(Address, ListedGroup)> {
+) -> Vec<(HostPort, ListedGroup)> {
     let shards = source.topics.get(InternalTopic::ConsumerOffsets.name());
     if shards.is_some_and(|topic| topic.partitions.iter().any(|shard| !source.brokers.contains_key(&shard.leader_id))) {
         problems.push("a group coordinator of the source is offline".to_owned());

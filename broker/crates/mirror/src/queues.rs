@@ -11,6 +11,7 @@ use goatq_controller::decide::mirrors::copied_settings;
 use goatq_controller::format::Gate;
 use goatq_controller::image::{ConfigKind, ConfigResource, MetadataImage, TopicImage};
 use goatq_coordinator::share::state::ShareKey;
+use goatq_protocol::host_port::HostPort;
 use goatq_protocol::message::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
 use goatq_protocol::message::describe_share_group_offsets::{DescribeShareGroupOffsetsRequest, ShareOffsetsGroup};
 use goatq_protocol::{ErrorCode, Uuid};
@@ -20,7 +21,7 @@ use goatq_rpc::queue_backlog::{EXPORT, QueueBacklogRequest, QueueSnapshot, VERSI
 use super::Mirrors;
 use super::link::Link;
 use super::offsets::{is_share_group, list_groups};
-use super::source::{Address, SourceMetadata, check};
+use super::source::{SourceMetadata, check};
 
 /// The `config_source` of a value that is set on the group.
 const GROUP_OVERRIDE: i8 = 8;
@@ -67,7 +68,7 @@ pub(crate) fn stranded(image: &MetadataImage, mirror_id: Uuid, promoted: &BTreeS
     copied(image, mirror_id).into_iter().filter_map(warn).collect()
 }
 
-async fn read_group(link: &Link, coordinator: &Address, name: &ByteString) -> Result<SourceGroup, MirrorError> {
+async fn read_group(link: &Link, coordinator: &HostPort, name: &ByteString) -> Result<SourceGroup, MirrorError> {
     let resource_type = ConfigKind::Group.id();
     let resource_name = name.clone();
     let resources = vec![DescribeConfigsResource { resource_type, resource_name, configuration_keys: None }];
@@ -110,7 +111,7 @@ impl SourceGroup {
 
     async fn snapshot(
         &self,
-        (link, coordinator): (&Link, &Address),
+        (link, coordinator): (&Link, &HostPort),
         request: QueueBacklogRequest,
     ) -> Result<Option<QueueSnapshot>, MirrorError> {
         let start = self.starts.get(&request.topic).and_then(|starts| starts.get(&request.partition));
@@ -183,7 +184,7 @@ impl Mirrors {
     pub(crate) async fn copy_queue(
         &self,
         link: &Link,
-        (coordinator, group): (&Address, &ByteString),
+        (coordinator, group): (&HostPort, &ByteString),
         ends: &EndOffsets,
     ) -> Result<bool, MirrorError> {
         let image = self.applied.image();

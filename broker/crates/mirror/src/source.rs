@@ -11,6 +11,7 @@ use goatq_net::client::{Client, ClientError};
 use goatq_net::pool::{ConnectionPool, Resend};
 use goatq_net::{Transport, dialer};
 use goatq_protocol::client::ClientCodec;
+use goatq_protocol::host_port::{HostPort, without_listener_name};
 use goatq_protocol::message::api_versions::ApiVersion;
 use goatq_protocol::message::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
 use goatq_protocol::message::metadata::{MetadataRequestTopic, MetadataResponsePartition, MetadataResponseTopic};
@@ -39,25 +40,13 @@ const LIST_OFFSETS_VERSION: i16 = 7;
 const GOATQ_HINT: &str = "--copy needs a goatQ source of release 0.3 or later, and a reversal a later one";
 const SECURITY_HINT: &str = "check the address, and security.protocol in --source-config";
 
-/// The address of a source broker.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Address {
-    host: String,
-    port: u16,
+/// Parses `host:port`, with an optional `PROTOCOL://` as Kafka's clients allow.
+fn parse_server(text: &str) -> Option<HostPort> {
+    HostPort::parse_strict(without_listener_name(text)).filter(|address| !address.host.is_empty())
 }
 
-impl Address {
-    /// Parses `host:port`, with an optional `PROTOCOL://` as Kafka's clients allow.
-    fn parse(text: &str) -> Option<Self> {
-        let (host, port) = text.rsplit("://").next()?.rsplit_once(':')?;
-        let host = host.trim_start_matches('[').trim_end_matches(']');
-        let is_valid = !host.is_empty() && host.chars().all(|c| c.is_ascii_alphanumeric() || ".-_:%".contains(c));
-        is_valid.then_some(Self { host: host.to_owned(), port: port.parse().ok()? })
-    }
-
-    fn failure(&self, error: impl fmt::Display) -> MirrorError {
-        MirrorError::unavailable(format!("source broker {}:{}: {error}", self.host, self.port))
-    }
+fn failure(broker: &HostPort, error: impl fmt::Display) -> MirrorError {
+    MirrorError::unavailable(format!("source broker {broker}: {error}"))
 }
 
 /// Turns an error code of the source into an error that names what was requested.
@@ -75,17 +64,18 @@ pub(crate) fn check(code: i16, subject: impl fmt::Display) -> Result<(), MirrorE
 pub(crate) struct SourceMetadata {
     pub(crate) cluster_id: ByteString,
     /// The broker that sent this metadata.
-    pub(crate) origin: Address,
-    pub(crate) brokers: BTreeMap<i32, Address>,
+    pub(crate) origin: HostPort,
+    pub(crate) brokers: BTreeMap<i32, HostPort>,
     /// The partitions of each topic are in order.
     pub(crate) topics: BTreeMap<ByteString, MetadataResponseTopic>,
 }
 
 impl SourceMetadata {
-    fn new(origin: Address, response: MetadataResponse) -> Self {
-        let brokers = response.brokers.iter().filter_map(|broker| {
-            Some((broker.node_id, Address { host: broker.host.to_string(), port: broker.port.try_into().ok()? }))
-        });
+    fn new(origin: HostPort, response: MetadataResponse) -> Self {
+        let brokers = response
+            .brokers
+            .iter()
+            .filter_map(|broker| Some((broker.node_id, HostPort::new(&broker.host, broker.port.try_into().ok()?))));
         let topics = response.topics.into_iter().filter_map(|mut topic| {
             topic.partitions.sort_by_key(|partition| partition.partition_index);
             Some((topic.name.clone()?, topic))
@@ -100,7 +90,7 @@ impl SourceMetadata {
     }
 
     /// Returns the address and epoch of a partition's leader.
-    pub(crate) fn leader(&self, topic: &str, index: i32) -> Option<(&Address, i32)> {
+    pub(crate) fn leader(&self, topic: &str, index: i32) -> Option<(&HostPort, i32)> {
         let partition = self.partition(topic, index)?;
         Some((self.brokers.get(&partition.leader_id)?, partition.leader_epoch))
     }
@@ -109,7 +99,7 @@ impl SourceMetadata {
 /// A connection to one source broker. It is unusable after an error.
 pub(crate) struct Connection {
     client: Client,
-    address: Address,
+    address: HostPort,
     versions: Vec<ApiVersion>,
 }
 
@@ -124,9 +114,9 @@ impl Connection {
         };
         self.client.call(request, api.max_version.min(max_version)).await.map_err(|error| match error {
             ClientError::Io(_) if R::KEY == ApiKey::Metadata => {
-                self.address.failure(format!("{error}; {SECURITY_HINT}"))
+                failure(&self.address, format!("{error}; {SECURITY_HINT}"))
             }
-            error => self.address.failure(error),
+            error => failure(&self.address, error),
         })
     }
 
@@ -167,16 +157,16 @@ pub(crate) struct Source {
     mirror: Arc<MirrorRecord>,
     credentials: SourceCredentials,
     transport: Transport,
-    bootstrap: Vec<Address>,
+    bootstrap: Vec<HostPort>,
     /// The brokers in the last metadata, in the order in which to try them next.
-    known: Mutex<Vec<Address>>,
-    pool: ConnectionPool<Address, Connection>,
+    known: Mutex<Vec<HostPort>>,
+    pool: ConnectionPool<HostPort, Connection>,
 }
 
 impl Source {
     pub(crate) fn new(mirror: Arc<MirrorRecord>, mirrors: &Mirrors) -> Result<Self, MirrorError> {
         let servers = mirror.source.split(',').map(str::trim).filter(|server| !server.is_empty());
-        let bootstrap = servers.map(Address::parse).collect::<Option<Vec<_>>>().filter(|servers| !servers.is_empty());
+        let bootstrap = servers.map(parse_server).collect::<Option<Vec<_>>>().filter(|servers| !servers.is_empty());
         let bootstrap =
             bootstrap.ok_or_else(|| MirrorError::invalid("The source must be a comma-separated list of host:port."))?;
         let credentials = SourceCredentials::new(mirror.clone(), mirrors.config.clone(), mirrors.reloads.clone());
@@ -186,16 +176,16 @@ impl Source {
     }
 
     /// Opens a connection.
-    pub(crate) async fn connect(&self, address: &Address) -> Result<Connection, MirrorError> {
+    pub(crate) async fn connect(&self, address: &HostPort) -> Result<Connection, MirrorError> {
         let security = self.credentials.get(&address.host).await?;
         let stream = timeout(CONNECT_TIMEOUT, self.transport.connect(&address.host, address.port)).await;
         let stream =
-            stream.map_err(|_| address.failure("timed out connecting"))?.map_err(|error| address.failure(error))?;
-        let stream = dialer::secure(stream, &address.host, &security).await.map_err(|error| address.failure(error))?;
+            stream.map_err(|_| failure(address, "timed out connecting"))?.map_err(|error| failure(address, error))?;
+        let stream = dialer::secure(stream, &address.host, &security).await.map_err(|error| failure(address, error))?;
         let codec = ClientCodec::new(format!("goatq-mirror-{}", self.mirror.name));
         let mut client = Client { stream, codec, read_timeout: READ_TIMEOUT, max_response_bytes: MAX_RESPONSE_BYTES };
         let response = client.call(&ApiVersionsRequest::default(), 0).await;
-        let response = response.map_err(|error| address.failure(format!("{error}; {SECURITY_HINT}")))?;
+        let response = response.map_err(|error| failure(address, format!("{error}; {SECURITY_HINT}")))?;
         check(response.error_code, ApiKey::ApiVersions)?;
         Ok(Connection { client, address: address.clone(), versions: response.api_keys })
     }
@@ -203,7 +193,7 @@ impl Source {
     /// Sends a request on an idle connection or, failing that, on a new one.
     pub(crate) async fn send<R: Request>(
         &self,
-        address: &Address,
+        address: &HostPort,
         request: &R,
         max_version: i16,
     ) -> Result<R::Response, MirrorError> {
@@ -217,7 +207,7 @@ impl Source {
     /// Lists the earliest or latest offsets of partitions, given by topic, index and leader epoch.
     pub(crate) async fn list_offsets(
         &self,
-        address: &Address,
+        address: &HostPort,
         partitions: &[(ByteString, i32, i32)],
         timestamp: i64,
     ) -> Result<EndOffsets, MirrorError> {
@@ -227,12 +217,12 @@ impl Source {
     /// Sends one of goatQ's own requests. Kafka closes the connection on it.
     pub(crate) async fn send_private<R: Request>(
         &self,
-        address: &Address,
+        address: &HostPort,
         request: &R,
         version: i16,
     ) -> Result<R::Response, MirrorError> {
         let exchange = |mut connection: Connection| async move {
-            let response = connection.client.call(request, version).await.map_err(|error| address.failure(error))?;
+            let response = connection.client.call(request, version).await.map_err(|error| failure(address, error))?;
             Ok((response, connection))
         };
         self.pool.send(address, Resend::Never, || Box::pin(self.connect(address)), exchange).await
@@ -240,7 +230,7 @@ impl Source {
 
     pub(crate) async fn call<T: DeserializeOwned>(
         &self,
-        address: &Address,
+        address: &HostPort,
         call: &MirrorCall,
     ) -> Result<T, MirrorError> {
         let response = self.send_private(address, &call.request(), VERSION).await;
@@ -295,19 +285,20 @@ impl Source {
         Ok(names)
     }
 
-    async fn metadata_from(&self, address: Address) -> Result<SourceMetadata, MirrorError> {
+    async fn metadata_from(&self, address: HostPort) -> Result<SourceMetadata, MirrorError> {
         let request = MetadataRequest { topics: None, allow_auto_topic_creation: false, ..Default::default() };
         let response = self.send(&address, &request, 12).await?;
         let metadata = SourceMetadata::new(address, response);
         let found = &metadata.cluster_id;
         let expected = &self.mirror.source_cluster_id;
         if !expected.is_empty() && found != expected {
-            return Err(metadata
-                .origin
-                .failure(format!("belongs to cluster {found}, but the mirror follows {expected}")));
+            return Err(failure(
+                &metadata.origin,
+                format!("belongs to cluster {found}, but the mirror follows {expected}"),
+            ));
         }
         if metadata.brokers.is_empty() {
-            return Err(metadata.origin.failure("lists no brokers yet"));
+            return Err(failure(&metadata.origin, "lists no brokers yet"));
         }
         Ok(metadata)
     }

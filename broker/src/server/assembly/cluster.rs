@@ -15,7 +15,6 @@ use goatq_cluster::quorum::poller;
 use goatq_cluster::quorum::service::{PeerService, Ready};
 use goatq_cluster::quorum::transport::Peers;
 use goatq_config::BrokerConfig;
-use goatq_config::broker::QuorumAddress;
 use goatq_config::listener::{Listener, SecurityProtocol};
 use goatq_config::validator::TableValidator;
 use goatq_controller::Controller;
@@ -30,6 +29,7 @@ use goatq_net::server::{NetConfig, Server};
 use goatq_net::service::Service;
 use goatq_partition::directories::Directories;
 use goatq_protocol::Uuid;
+use goatq_protocol::host_port::HostPort;
 use goatq_runtime::budget::MemoryBudget;
 use goatq_runtime::telemetry::health::{Health, Problem};
 use goatq_runtime::threads::background::start_thread;
@@ -70,7 +70,7 @@ pub(super) fn identity(config: &BrokerConfig, dirs: &OpenDirs) -> Identity {
 }
 
 /// Returns a controller's endpoint on the first of `controller.listener.names`.
-fn quorum_endpoint(config: &BrokerConfig, address: &QuorumAddress) -> Endpoint {
+fn quorum_endpoint(config: &BrokerConfig, address: &HostPort) -> Endpoint {
     let name = config.quorum.listener_names.first().map_or("CONTROLLER", String::as_str);
     let own = config.quorum.listeners.iter().find(|listener| listener.name == name);
     Endpoint {
@@ -130,7 +130,7 @@ pub(super) fn cluster_config(
 ) -> ClusterConfig {
     let quorum = &config.quorum;
     // Omit directory ids: voters do not know each other's, and all must bootstrap with the same voter set.
-    let voter = |(id, address): (&i32, &QuorumAddress)| {
+    let voter = |(id, address): (&i32, &HostPort)| {
         (*id, QuorumNode { directory_id: Uuid::ZERO, endpoints: vec![quorum_endpoint(config, address)] })
     };
     let sole_voter = quorum.is_sole_voter(own.node_id);

@@ -9,6 +9,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use goatq_config::LiveConfig;
 use goatq_config::live::hosts::PER_IP_OVERRIDES;
+use goatq_protocol::host_port::HostPort;
 use goatq_runtime::backoff::ExponentialBackoff;
 use goatq_runtime::telemetry::health::{Health, Problem};
 use goatq_security::names;
@@ -41,14 +42,9 @@ impl OwnHosts {
 
     /// Like [`Self::get`], for `host:port`.
     pub(super) fn of_address(&self, address: &str) -> io::Result<Vec<SocketAddr>> {
-        let (host, port) = split(address).ok_or_else(|| io::Error::other("the address is not host:port"))?;
-        self.get(host, port)
+        let address = HostPort::parse(address).ok_or_else(|| io::Error::other("the address is not host:port"))?;
+        self.get(&address.host, address.port)
     }
-}
-
-fn split(address: &str) -> Option<(&str, u16)> {
-    let (host, port) = address.rsplit_once(':')?;
-    Some((host.trim_start_matches('[').trim_end_matches(']'), port.parse().ok()?))
 }
 
 /// Waits for the names that the node listens on, and starts to follow those with a connection limit.
@@ -76,10 +72,10 @@ fn own_names(live: &LiveConfig) -> BTreeSet<String> {
     let config = live.current();
     let ports =
         [config.network.http_listener.clone(), live.schema_registry_listener(), live.sqs().map(|it| it.address)];
-    let of_ports = ports.iter().flatten().filter_map(|address| split(address)).map(|(host, _)| host);
-    let of_listeners = config.network.listeners.iter().chain(&config.quorum.listeners).map(|it| it.host.as_str());
+    let of_ports = ports.iter().flatten().filter_map(|address| HostPort::parse(address)).map(|it| it.host);
+    let of_listeners = config.network.listeners.iter().chain(&config.quorum.listeners).map(|it| it.host.clone());
     let hosts = of_ports.chain(of_listeners);
-    hosts.filter(|host| !host.is_empty() && host.parse::<IpAddr>().is_err()).map(str::to_owned).collect()
+    hosts.filter(|host| !host.is_empty() && host.parse::<IpAddr>().is_err()).collect()
 }
 
 /// Keeps the addresses of the names with a connection limit current, and reports those that do not resolve.

@@ -6,6 +6,7 @@
 use std::fmt;
 
 use goatq_controller::image::BrokerImage;
+use goatq_protocol::host_port::HostPort;
 use goatq_runtime::telemetry::metrics::encode::Metric;
 use prometheus_client::encoding::DescriptorEncoder;
 
@@ -90,9 +91,5 @@ impl View {
 
 /// Returns the broker's first advertised address.
 fn address(broker: &BrokerImage) -> String {
-    match broker.endpoints.first() {
-        Some(endpoint) if endpoint.host.contains(':') => format!("[{}]:{}", endpoint.host, endpoint.port),
-        Some(endpoint) => format!("{}:{}", endpoint.host, endpoint.port),
-        None => String::new(),
-    }
+    broker.endpoints.first().map_or_else(String::new, |it| HostPort::new(&it.host, it.port).to_string())
 }

@@ -37,7 +37,8 @@ impl Brokers {
 
 pub(super) fn listener(text: &str) -> Result<Listener, String> {
     let name = text.split_once("://").map_or("CONTROLLER", |(name, _)| name);
-    parse::address(text).map(|(host, port)| Listener { name: name.to_uppercase().into(), host: host.into(), port })
+    let address = parse::address(text)?;
+    Ok(Listener { name: name.to_uppercase().into(), host: address.host.into(), port: address.port })
 }
 
 pub(super) async fn run_unregister(admin: &Admin, args: &ClientArgs, brokers: &Brokers) -> anyhow::Result<ExitCode> {

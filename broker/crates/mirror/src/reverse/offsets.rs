@@ -10,6 +10,7 @@ use goatq_controller::decide::mirrors::{MirrorChange, SettingChange};
 use goatq_controller::image::{ConfigKind, ConfigResource};
 use goatq_coordinator::group::error::GroupError;
 use goatq_coordinator::group::request::{FetchRequest, ListFilter, OffsetToCommit, TopicToCommit};
+use goatq_protocol::host_port::HostPort;
 use goatq_protocol::message::OffsetFetchRequest;
 use goatq_protocol::message::offset_fetch::OffsetFetchResponseTopic;
 use goatq_protocol::record::NO_LEADER_EPOCH;
@@ -18,12 +19,12 @@ use goatq_rpc::mirror::{CopiedOffsets, EndOffsets, MirrorCall, MirrorError};
 
 use crate::link::Link;
 use crate::offsets::{OFFSETS_PER_COMMIT, first_error, list_groups, offset_to_commit};
-use crate::source::{Address, check};
+use crate::source::check;
 use crate::{Mirrors, queues};
 
 pub(super) async fn read_source(
     link: &Link,
-    coordinator: &Address,
+    coordinator: &HostPort,
     group: &ByteString,
 ) -> Result<Vec<OffsetFetchResponseTopic>, MirrorError> {
     let request =
