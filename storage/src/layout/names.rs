@@ -1,7 +1,5 @@
 //! Names of the directories inside a log directory.
 
-use std::fmt::Write;
-
 use goatq_protocol::Uuid;
 
 /// The file that holds the log's move count. Absent if the log has never moved.
@@ -71,11 +69,7 @@ pub(crate) fn future_dir(name: &str, unique: Uuid) -> Option<String> {
 }
 
 fn suffix(unique: Uuid, kind: &str) -> String {
-    unique.0.iter().fold(String::from("."), |mut text, byte| {
-        // Writing to a string cannot fail.
-        let _ = write!(text, "{byte:02x}");
-        text
-    }) + kind
+    format!(".{:032x}{kind}", u128::from_be_bytes(unique.0))
 }
 
 /// Returns whether the name is that of a directory pending removal.

@@ -22,9 +22,8 @@ pub(crate) fn to_hex(bytes: &[u8]) -> String {
 
 /// Reads two digits per byte, with any white space between the bytes.
 pub(crate) fn from_hex(text: &str) -> Option<Vec<u8>> {
-    let digit = |byte: &u8| char::from(*byte).to_digit(16).map(|digit| digit as u8);
-    let pairs = text.split_whitespace().flat_map(|word| word.as_bytes().chunks(2));
-    pairs.map(|pair| Some(digit(&pair[0])? << 4 | digit(pair.get(1)?)?)).collect()
+    let words: Result<Vec<_>, _> = text.split_whitespace().map(hex::decode).collect();
+    Some(words.ok()?.concat())
 }
 
 /// The console's `overrides.tsx` has the same rule.

@@ -20,7 +20,6 @@ use crate::error::{OVER_LIMIT, Result, UNAVAILABLE, UNSUPPORTED};
 use crate::metrics::{SqsCollector, SqsMetrics};
 use crate::mover;
 use crate::queue::{Queue, QueueCache};
-use crate::text::hex;
 use crate::waiting::Rooms;
 
 /// The connections to each other broker that all queues share.
@@ -126,7 +125,7 @@ impl Sqs {
         if subject.get(&self.node.image(), RECEIPT_KEY).is_none() {
             let value = Some(
                 keyring
-                    .protect(&self.node.image(), RECEIPT_CONTEXT, &hex(&self.random::<32>()))
+                    .protect(&self.node.image(), RECEIPT_CONTEXT, &hex::encode(self.random::<32>()))
                     .map_err(unavailable)?,
             );
             self.swap(SwapSqsValue { subject, key: RECEIPT_KEY.to_owned(), expected: None, value }).await?;

@@ -79,9 +79,7 @@ impl<'a> Signature<'a> {
         let signed = [ALGORITHM, self.time(), self.scope, &request_hash].join("\n");
         let derive = |key: Key, part: &str| Key::new(HMAC_SHA256, hmac::sign(&key, part.as_bytes()).as_ref());
         let key = self.scope.split('/').fold(Key::new(HMAC_SHA256, format!("AWS4{secret}").as_bytes()), derive);
-        let byte = |pair: &[u8]| u8::from_str_radix(str::from_utf8(pair).ok()?, 16).ok();
-        let proof: Option<Vec<_>> = self.proof.as_bytes().chunks(2).map(byte).collect();
-        hmac::verify(&key, signed.as_bytes(), &proof.unwrap_or_default()).map_err(|_| {
+        hmac::verify(&key, signed.as_bytes(), &hex::decode(self.proof).unwrap_or_default()).map_err(|_| {
             WRONG_SIGNATURE.because(
                 "The request's signature does not match. Check the secret access key, and that no proxy changes the \
                  Host header.",

@@ -3,17 +3,12 @@
 use aws_lc_rs::digest::{SHA256, digest};
 use md5::{Digest, Md5};
 
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
-    digits.map(|digit| char::from(b"0123456789abcdef"[usize::from(digit)])).collect()
-}
-
 pub(crate) fn md5_hex(bytes: &[u8]) -> String {
-    hex(&Md5::digest(bytes))
+    hex::encode(Md5::digest(bytes))
 }
 
 pub(crate) fn sha256_hex(bytes: &[u8]) -> String {
-    hex(digest(&SHA256, bytes).as_ref())
+    hex::encode(digest(&SHA256, bytes))
 }
 
 /// Returns 16 bytes that depend on all of `bytes`.
@@ -24,7 +19,7 @@ pub(crate) fn fingerprint(bytes: &[u8]) -> [u8; 16] {
 /// Prints 16 random bytes as a UUID of version 4.
 pub(crate) fn uuid(mut bytes: [u8; 16]) -> String {
     (bytes[6], bytes[8]) = (bytes[6] & 0x0f | 0x40, bytes[8] & 0x3f | 0x80);
-    let all = hex(&bytes);
+    let all = hex::encode(bytes);
     [&all[..8], &all[8..12], &all[12..16], &all[16..20], &all[20..]].join("-")
 }
 

@@ -38,8 +38,7 @@ fn attribute(attribute: &AttributeTypeAndValue<'_>) -> Option<String> {
     if let Some((keyword, text)) = keyword.zip(text(value)) {
         return Some(format!("{keyword}={}", escape(&text)));
     }
-    let hex: String = value.to_der_vec().ok()?.iter().map(|byte| format!("{byte:02x}")).collect();
-    Some(format!("{}=#{hex}", keyword.unwrap_or(&oid)))
+    Some(format!("{}=#{}", keyword.unwrap_or(&oid), hex::encode(value.to_der_vec().ok()?)))
 }
 
 pub(super) fn text(value: &Any<'_>) -> Option<String> {

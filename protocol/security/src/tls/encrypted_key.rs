@@ -65,8 +65,8 @@ pub(super) fn decrypt_pkcs8(der: &[u8], password: &str) -> Result<Vec<u8>, Decry
 
 /// Decrypts a block with the header `DEK-Info: cipher,iv` (RFC 1423).
 pub(super) fn decrypt_traditional(dek_info: &str, data: &[u8], password: &str) -> Result<Vec<u8>, DecryptError> {
-    let (cipher, hex) = dek_info.split_once(',').filter(|(_, hex)| matches!(hex.len(), 16 | 32)).ok_or(Unsupported)?;
-    let iv = &u128::from_str_radix(hex, 16).map_err(|_| Unsupported)?.to_be_bytes()[16 - hex.len() / 2..];
+    let (cipher, iv) = dek_info.split_once(',').filter(|(_, iv)| matches!(iv.len(), 16 | 32)).ok_or(Unsupported)?;
+    let iv = &hex::decode(iv).map_err(|_| Unsupported)?[..];
     let mut key = Vec::new();
     while key.len() < 32 {
         key.extend(Md5::digest([&key[..], password.as_bytes(), &iv[..8]].concat()));
