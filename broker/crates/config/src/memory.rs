@@ -1,5 +1,6 @@
 //! `memory.limits`: optional caps within the node's memory budget.
 
+use goatq_protocol::typed;
 use goatq_runtime::resources::Resource;
 
 use super::LiveConfig;
@@ -45,17 +46,11 @@ fn parse(item: &str, memory: u64) -> Result<(Resource, usize), String> {
 }
 
 fn parse_size(size: &str, memory: u64) -> Option<usize> {
-    let (number, unit) = size.split_at(size.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(size.len()));
-    let number = number.parse::<f64>().ok().filter(|number| *number > 0.0)?;
-    let unit = match unit.trim().to_ascii_lowercase().as_str() {
-        "" | "b" => 1,
-        "k" | "kb" | "ki" | "kib" => 1 << 10,
-        "m" | "mb" | "mi" | "mib" => 1 << 20,
-        "g" | "gb" | "gi" | "gib" => 1 << 30,
-        "%" if number <= 100.0 => memory / 100,
-        _ => return None,
+    let (number, unit) = match size.strip_suffix('%') {
+        Some(percent) => (percent.trim().parse().ok().filter(|percent| *percent <= 100.0)?, memory / 100),
+        None => (typed::amount(size, 1024).ok()?, 1),
     };
-    Some((number * unit as f64).ceil() as usize)
+    (number > 0.0).then(|| (number * unit as f64).ceil() as usize)
 }
 
 #[cfg(test)]
@@ -68,7 +63,12 @@ mod tests {
         {
             assert_eq!(parse(item, 1000), Ok((Resource::Groups, bytes)), "{item}");
         }
-        for item in ["groups", "groups:0", "groups:-1", "groups:101%", "groups:1x"] {
+        for size in ["64m", "64MB", "64 Mi", "64mib", "65536k", "67108864 b"] {
+            assert_eq!(parse_size(size, 0), Some(64 << 20), "{size}");
+        }
+        for item in
+            ["groups", "groups:0%", "groups:nan%", "groups:inf", "groups:0", "groups:-1", "groups:101%", "groups:1x"]
+        {
             assert!(parse(item, 1000).unwrap_err().contains("groups:64MiB"), "{item}");
         }
         assert!(parse("group:1", 1000).unwrap_err().contains("connections, requests"));
