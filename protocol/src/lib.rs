@@ -7,6 +7,7 @@ extern crate self as goatq_protocol;
 
 mod api_key;
 pub mod client;
+pub mod columns;
 mod error_code;
 pub mod frame;
 pub mod header;

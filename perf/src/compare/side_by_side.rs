@@ -2,6 +2,8 @@
 
 use std::fmt::Write as _;
 
+use goatq_protocol::columns::{self, pad};
+
 use crate::compare::WorkloadResults;
 use crate::compare::markdown::describe;
 use crate::compare::summary::{Metric, Row, ratio};
@@ -62,10 +64,10 @@ fn table(rows: &[Row<'_>]) -> String {
         }
     }
     lines.push(("failed records", rows.iter().map(|row| row.failed().to_string()).collect()));
-    let width = lines.iter().flat_map(|(_, cells)| cells).map(|cell| cell.chars().count()).max().unwrap_or(0);
+    let width = lines.iter().flat_map(|(_, cells)| cells).map(|cell| columns::width(cell)).max().unwrap_or(0);
     let mut text = String::new();
     for (name, cells) in lines {
-        let cells: Vec<String> = cells.iter().map(|cell| format!("{cell:width$}")).collect();
+        let cells: Vec<String> = cells.iter().map(|cell| pad(cell, width)).collect();
         let _ = writeln!(text, "{name:16} {}", cells.join("   ").trim_end());
     }
     text
@@ -74,14 +76,14 @@ fn table(rows: &[Row<'_>]) -> String {
 /// Draws the median latencies on one linear scale.
 fn plot(rows: &[Row<'_>]) -> String {
     let longest = rows.iter().filter_map(|row| row.median(Metric::P99_9)).fold(0.0, f64::max);
-    let width = rows.iter().map(|row| row.name().chars().count()).max().unwrap_or(0);
+    let width = rows.iter().map(|row| columns::width(&row.name())).max().unwrap_or(0);
     let mut text = String::new();
     for (mut quantile, metric) in [("p50", Metric::P50), ("p99", Metric::P99), ("p99.9", Metric::P99_9)] {
         for row in rows {
             let Some(ms) = row.median(metric) else { continue };
             let length = (BAR_WIDTH * ratio(ms, longest).unwrap_or(0.0)).round().clamp(1.0, BAR_WIDTH);
             let bar = "■".repeat(length as usize);
-            let _ = writeln!(text, "{quantile:6} {:width$}  {bar} {}", row.name(), number(ms));
+            let _ = writeln!(text, "{quantile:6} {}  {bar} {}", pad(&row.name(), width), number(ms));
             quantile = "";
         }
     }

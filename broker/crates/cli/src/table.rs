@@ -5,6 +5,7 @@ use std::fmt::{self, Display};
 use goatq_admin::configs::ConfigEntry;
 pub use goatq_admin::count;
 pub(crate) use goatq_admin::shown::escape;
+use goatq_protocol::columns::{self, pad};
 use jiff::SignedDuration;
 
 /// A longer cell does not widen its column.
@@ -34,12 +35,12 @@ impl Table {
 impl Display for Table {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let width = |column: usize| {
-            let widths = self.rows.iter().filter_map(|row| Some(row.get(column)?.chars().count()));
+            let widths = self.rows.iter().filter_map(|row| Some(columns::width(row.get(column)?)));
             widths.filter(|width| *width <= MAX_COLUMN_WIDTH).max().unwrap_or(0)
         };
         let widths: Vec<_> = (0..self.rows[0].len()).map(width).collect();
         for row in &self.rows {
-            let cells: Vec<_> = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:width$}")).collect();
+            let cells: Vec<_> = row.iter().zip(&widths).map(|(cell, width)| pad(cell, *width)).collect();
             writeln!(f, "{}", cells.join("  ").trim_end())?;
         }
         Ok(())
@@ -57,7 +58,7 @@ pub(crate) fn wrap(text: &str, indent: usize) -> String {
         character == ' ' && !quoted
     };
     for word in escape(text).split_inclusive(is_break) {
-        let width = word.chars().count();
+        let width = columns::width(word);
         if columns > 0 && column > indent && column + width > columns {
             wrapped += &format!("\n{:indent$}", "");
             column = indent;
@@ -112,6 +113,14 @@ mod tests {
         table.row(&[&"größe", &size(1536)]);
         table.row(&[&"a\n\x1b", &""]);
         assert_eq!(table.to_string(), "NAME       SIZE\ngröße      1.5 KiB\na\\n\\u{1b}  -\n");
+    }
+
+    #[test]
+    fn cells_are_aligned_by_columns_not_characters() {
+        let mut table = Table::new(&["NAME", "ID"]);
+        table.row(&[&"山羊🐐", &1]);
+        table.row(&[&"e\u{301}", &2]);
+        assert_eq!(table.to_string(), "NAME    ID\n山羊🐐  1\ne\u{301}       2\n");
     }
 
     #[test]

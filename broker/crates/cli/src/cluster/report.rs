@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use goatq_protocol::columns::pad;
 use serde::Serialize;
 
 use crate::table::list;
@@ -208,7 +209,7 @@ impl fmt::Display for Report {
                 None => "-",
             };
             let address = node.address.as_deref().unwrap_or("-");
-            let rack = node.rack.as_deref().unwrap_or("-");
+            let rack = pad(node.rack.as_deref().unwrap_or("-"), 10);
             let (quorum, lag) =
                 (node.quorum.unwrap_or("-"), node.metadata_lag.map_or("?".to_owned(), |lag| lag.to_string()));
             let id = node.id;
@@ -217,7 +218,7 @@ impl fmt::Display for Report {
             let in_sync = node.in_sync;
             writeln!(
                 f,
-                "{id:>6}  {address:<width$}  {rack:<10}  {state:<6}  {leads:>7}  {replicas:>8}  {in_sync:>7}  {quorum:<8}  {lag:>5}"
+                "{id:>6}  {address:<width$}  {rack}  {state:<6}  {leads:>7}  {replicas:>8}  {in_sync:>7}  {quorum:<8}  {lag:>5}"
             )?;
         }
         for (index, row) in self.troubled.iter().take(MAX_LISTED_PARTITIONS).enumerate() {
