@@ -23,8 +23,6 @@ mod sessions;
 
 use std::fmt;
 use std::future::IntoFuture;
-use std::io;
-use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -36,13 +34,12 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use goatq_admin::ErrorKind;
 use goatq_net::certificates::ListenerTls;
-use goatq_net::transport::{SocketConfig, listen};
+use goatq_net::transport::Listener;
 use goatq_runtime::clock::Clock;
 use goatq_runtime::connection_table::RESERVED_CONNECTIONS;
 use goatq_runtime::telemetry::health::{Health, Phase};
 use goatq_runtime::telemetry::metrics::{Metrics, plain_text};
 use goatq_runtime::threads::offload::Offload;
-use tokio::net::TcpListener;
 use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 
@@ -146,52 +143,20 @@ const GRACE: Duration = Duration::from_millis(500);
 
 const OPENMETRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
-/// A listening HTTP server.
-pub struct HttpServer {
-    listener: TcpListener,
-    address: SocketAddr,
-}
-
-impl HttpServer {
-    /// Binds `address` (`host:port`).
-    ///
-    /// # Errors
-    /// Fails if the address cannot be resolved or is in use.
-    pub async fn bind(address: &str) -> io::Result<Self> {
-        if let Ok(address) = address.parse() {
-            let (listener, address) = listen(address, &SocketConfig::default())?;
-            return Ok(Self { listener, address });
-        }
-        let listener = TcpListener::bind(address).await?;
-        let address = listener.local_addr()?;
-        Ok(Self { listener, address })
-    }
-
-    /// Returns the bound address.
-    pub fn address(&self) -> SocketAddr {
-        self.address
-    }
-
-    /// Returns the socket, to serve other routes on it.
-    pub(super) fn into_listener(self) -> TcpListener {
-        self.listener
-    }
-
-    /// Serves until cancelled, then completes in-flight requests without waiting for idle connections.
-    pub async fn serve(self, state: HttpState, cancel: CancellationToken) {
-        let listener = BoundedListener::new(self.listener, state.access.tls.clone(), LIMITS, &state.metrics.resources);
-        let served = axum::serve(listener, router(state).into_make_service_with_connect_info::<Peer>());
-        let served = served.with_graceful_shutdown(cancel.clone().cancelled_owned());
-        let grace_period = async {
-            cancel.cancelled().await;
-            tokio::time::sleep(GRACE).await;
-        };
-        tokio::select! {
-            served = served.into_future() => if let Err(error) = served {
-                tracing::error!(%error, "HTTP server failed; metrics and health probes are unavailable");
-            },
-            () = grace_period => {}
-        }
+/// Serves until cancelled, then completes in-flight requests without waiting for idle connections.
+pub(super) async fn serve(listener: Listener, state: HttpState, cancel: CancellationToken) {
+    let listener = BoundedListener::new(listener, state.access.tls.clone(), LIMITS, &state.metrics.resources);
+    let served = axum::serve(listener, router(state).into_make_service_with_connect_info::<Peer>());
+    let served = served.with_graceful_shutdown(cancel.clone().cancelled_owned());
+    let grace_period = async {
+        cancel.cancelled().await;
+        tokio::time::sleep(GRACE).await;
+    };
+    tokio::select! {
+        served = served.into_future() => if let Err(error) = served {
+            tracing::error!(%error, "HTTP server failed; metrics and health probes are unavailable");
+        },
+        () = grace_period => {}
     }
 }
 

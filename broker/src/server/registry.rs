@@ -17,9 +17,9 @@ use goatq_admin::ErrorKind;
 use goatq_config::http::HTTP_LISTENER;
 use goatq_config::schemas::LISTENER;
 use goatq_net::certificates::ListenerTls;
+use goatq_net::transport::Listener;
 use goatq_node::schemas::{Call, Caller, MAX_BODY_BYTES, Response};
 use goatq_runtime::resources::{Exhausted, Holder, Lease, Pool, Resource, Resources};
-use tokio::net::TcpListener;
 
 use super::http::connection::{BoundedListener, ConnectionLimits, Peer, track};
 use super::http::error::HttpError;
@@ -44,7 +44,7 @@ impl RegistryServer {
         Self { logins, allowed_hosts, resources }
     }
 
-    pub(super) async fn serve(self, listener: TcpListener, tls: Option<Arc<ListenerTls>>) {
+    pub(super) async fn serve(self, listener: Listener, tls: Option<Arc<ListenerTls>>) {
         let listener = BoundedListener::new(listener, tls, LIMITS, &self.resources);
         let service = Router::new().fallback(respond).layer(from_fn(track)).with_state(Arc::new(self));
         if let Err(error) =

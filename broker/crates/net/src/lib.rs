@@ -14,6 +14,7 @@ pub mod deadlines;
 pub mod dialer;
 pub mod frames;
 pub mod handshakes;
+pub mod http_port;
 pub mod info;
 pub mod limits;
 mod memory;

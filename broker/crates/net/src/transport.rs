@@ -168,7 +168,7 @@ impl Transport {
 
 /// Binds a TCP listener. As in Java, `0.0.0.0` and `::` both accept IPv4 and IPv6 clients where the system can.
 /// Returns the listener and `address` with the bound port.
-pub fn listen(mut address: SocketAddr, config: &SocketConfig) -> io::Result<(tokio::net::TcpListener, SocketAddr)> {
+fn listen(mut address: SocketAddr, config: &SocketConfig) -> io::Result<(tokio::net::TcpListener, SocketAddr)> {
     let listener = if address.ip() == Ipv4Addr::UNSPECIFIED {
         bind_socket((Ipv6Addr::UNSPECIFIED, address.port()).into(), config).or_else(|error| {
             bind_socket(address, config).inspect(|_| tracing::info!(%address, %error, "listening on IPv4 only"))

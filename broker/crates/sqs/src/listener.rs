@@ -12,10 +12,10 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use goatq_config::sqs::LISTENER;
 use goatq_net::certificates::ListenerTls;
+use goatq_net::http_port::{self, HttpPort};
 use goatq_net::transport::{ByteStream, Incoming, Listener};
 use goatq_runtime::connection_table::{ConnectionTable, Slot};
 use goatq_runtime::resources::{Holder, Resource};
-use goatq_runtime::telemetry::log_limiter::log_limited;
 use goatq_runtime::threads::workers::Workers;
 use http_body_util::Full;
 use hyper::header::CONNECTION;
@@ -26,7 +26,6 @@ use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
-use tokio_rustls::TlsAcceptor;
 use tokio_util::task::TaskTracker;
 
 use crate::http;
@@ -40,8 +39,6 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(65);
 /// Ends a request that has outlasted the timeouts of all its steps.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(180);
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Backoff after a failed accept, for example when out of file descriptors.
-const ACCEPT_BACKOFF: Duration = Duration::from_millis(200);
 /// The pause after a new connection has ended a request. It slows clients that displace each other by retrying.
 const INTERRUPTION_BACKOFF: Duration = Duration::from_millis(10);
 /// The limit on a request's headers, and on each read.
@@ -91,17 +88,10 @@ impl Sqs {
 async fn accept(sqs: Arc<Sqs>, listener: Listener, port: Arc<Port>) {
     let pool = sqs.pool(Resource::Connections).clone();
     let table = ConnectionTable::new(LISTENER, port.max_connections, port.tls.is_some(), pool);
+    let http_port = HttpPort::new(listener, table);
     for number in 0.. {
-        let incoming = match listener.accept().await {
-            Ok(incoming) => incoming,
-            Err(error) => {
-                log_limited!(sqs.node.log_limiter, warn, %error, "the SQS API failed to accept a connection; retrying");
-                sleep(ACCEPT_BACKOFF).await;
-                continue;
-            }
-        };
+        let (incoming, slot) = http_port.accept().await;
         let peer = incoming.peer;
-        let slot = table.admit(peer.ip().to_canonical());
         let has_interrupted = slot.has_interrupted;
         let client = Arc::new(Client::new(sqs.clone(), port.clone(), peer, slot));
         let connection = async move {
@@ -119,11 +109,8 @@ async fn accept(sqs: Arc<Sqs>, listener: Listener, port: Arc<Port>) {
 }
 
 async fn serve(client: &Arc<Client>, incoming: Incoming) -> io::Result<()> {
-    let mut stream = incoming.attach()?.into_byte_stream()?;
-    if let Some(tls) = &client.port.tls {
-        let handshake = Box::pin(timeout(HANDSHAKE_TIMEOUT, TlsAcceptor::from(tls.context.config()).accept(stream)));
-        stream = Box::new(handshake.await?.inspect_err(|_| tls.failed_handshakes.add(1))?);
-    }
+    let opening = timeout(HANDSHAKE_TIMEOUT, http_port::open(incoming, client.port.tls.as_deref()));
+    let mut stream = Box::pin(opening).await??.stream;
     while let Some((returned, parked)) = Box::pin(serve_requests(client, stream)).await? {
         stream = returned;
         client.slot.set_parked(true);

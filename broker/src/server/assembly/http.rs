@@ -9,6 +9,7 @@ use futures_util::FutureExt;
 use goatq_cluster::inter_broker::InterBrokerClient;
 use goatq_cluster::lost::LostBrokers;
 use goatq_config::http::{HTTP_LISTENER, HttpConfig};
+use goatq_net::transport::{Listener, SocketConfig, Transport};
 use goatq_node::Node;
 use goatq_runtime::telemetry::health::Health;
 use goatq_runtime::telemetry::metrics::activity::{INTERVAL_MS, Reading};
@@ -21,7 +22,7 @@ use super::replication::peers;
 use super::start::StartupContext;
 use crate::server::console::Console;
 use crate::server::http::login::Authenticator;
-use crate::server::http::{Access, HttpServer, HttpState, NodeServices};
+use crate::server::http::{self, Access, HttpState, NodeServices};
 
 /// How long a broker may work on a forwarded request.
 const FORWARD_WAIT: Duration = Duration::from_secs(30);
@@ -47,8 +48,8 @@ pub(super) async fn start_http(starting: &StartupContext) -> Result<Option<Start
         );
     }
     let stop_thread = stopped.drop_guard();
-    let server = bind(starting, &thread, "http.listener", address).await?;
-    let address = server.address();
+    let listener = bind(starting, &thread, "http.listener", address).await?;
+    let address = listener.address();
     let access = Arc::new(Access {
         tls: starting.certificates.of(HTTP_LISTENER),
         protects_metrics: config.protects_metrics,
@@ -66,7 +67,7 @@ pub(super) async fn start_http(starting: &StartupContext) -> Result<Option<Start
     let health = starting.health.clone();
     let metrics = starting.metrics.clone();
     let state = HttpState::new(health, metrics, starting.clock.clone(), starting.offload, access.clone());
-    let serve = server.serve(state, starting.cancel.clone());
+    let serve = http::serve(listener, state, starting.cancel.clone());
     thread.spawn(async move {
         serve.await;
         drop(stop_thread);
@@ -80,12 +81,12 @@ pub(super) async fn bind(
     thread: &Background,
     key: &str,
     address: String,
-) -> Result<HttpServer, StartError> {
+) -> Result<Listener, StartError> {
     let failed = |source| StartError::Http { address: format!("{address} ({key})"), source };
     let mut bound = Err(io::ErrorKind::NotFound.into());
     for resolved in starting.own_hosts.of_address(&address).map_err(failed)? {
         if bound.is_err() {
-            bound = thread.run(async move { HttpServer::bind(&resolved.to_string()).await }).await;
+            bound = thread.run(async move { Transport::System.bind(resolved, &SocketConfig::default()) }).await;
         }
     }
     bound.map_err(failed)

@@ -83,7 +83,7 @@ pub(super) async fn serve(starting: &mut StartupContext, node: &Arc<Node>) -> Re
         allowed_hosts,
         node.metrics.resources.clone(),
     );
-    thread.spawn(server.serve(port.into_listener(), starting.certificates.of(HTTP_LISTENER)));
+    thread.spawn(server.serve(port, starting.certificates.of(HTTP_LISTENER)));
     tracing::info!(%address, "serving the schema registry");
     Ok(Some(address))
 }

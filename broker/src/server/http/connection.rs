@@ -1,4 +1,4 @@
-//! Accepts HTTP connections, with TLS if configured, and limits their number and lifetime.
+//! Hands the connections of an HTTP port to axum, and limits their lifetime and buffers.
 
 use std::io::{self, IoSlice};
 use std::net::SocketAddr;
@@ -17,17 +17,14 @@ use axum::serve::{IncomingStream, Listener};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, MaybeDone};
 use goatq_net::certificates::ListenerTls;
-use goatq_net::transport::ByteStream;
+use goatq_net::http_port::{self, HttpPort, Opened};
+use goatq_net::transport::{self, ByteStream, Incoming};
 use goatq_runtime::connection_table::{ConnectionTable, Slot};
 use goatq_runtime::resources::{Resource, Resources};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{Instant, Sleep};
-use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
-/// Backoff after a failed accept, for example when out of file descriptors.
-const ACCEPT_BACKOFF: Duration = Duration::from_millis(200);
 /// The most that a client may send before its request starts, and the most of one read. Both bound the buffer of the
 /// HTTP library.
 const MAX_HEAD_BYTES: usize = 64 << 10;
@@ -47,21 +44,21 @@ pub(in crate::server) struct ConnectionLimits {
 
 /// A listener that enforces the connection count and time limits.
 pub(in crate::server) struct BoundedListener {
-    inner: TcpListener,
+    port: HttpPort,
     tls: Option<Arc<ListenerTls>>,
-    table: Arc<ConnectionTable>,
     limits: ConnectionLimits,
 }
 
 impl BoundedListener {
     pub(in crate::server) fn new(
-        inner: TcpListener,
+        listener: transport::Listener,
         tls: Option<Arc<ListenerTls>>,
         limits: ConnectionLimits,
         resources: &Resources,
     ) -> Self {
         let pool = resources.pool(Resource::Connections).clone();
-        Self { table: ConnectionTable::new(limits.port, limits.count, tls.is_some(), pool), inner, tls, limits }
+        let table = ConnectionTable::new(limits.port, limits.count, tls.is_some(), pool);
+        Self { port: HttpPort::new(listener, table), tls, limits }
     }
 }
 
@@ -70,41 +67,21 @@ impl Listener for BoundedListener {
     type Addr = SocketAddr;
 
     async fn accept(&mut self) -> (BoundedStream, SocketAddr) {
-        loop {
-            // Serve the accepted connections first, or a burst could replace a probe before its request is read.
-            tokio::task::yield_now().await;
-            match self.inner.accept().await {
-                Ok((stream, address)) => {
-                    let address = SocketAddr::new(address.ip().to_canonical(), address.port());
-                    let slot = Arc::new(self.table.admit(address.ip()));
-                    let evicted = Box::pin(slot.evicted.clone().cancelled_owned());
-                    let head_room = Arc::new(AtomicUsize::new(MAX_HEAD_BYTES));
-                    let peer =
-                        Peer { address, slot, head_room, certified_user: Arc::default(), is_active: Arc::default() };
-                    let inner = MaybeDone::Future(open(stream, self.tls.clone(), peer.clone()).boxed());
-                    let deadline = Box::pin(tokio::time::sleep(self.limits.idle_timeout));
-                    return (
-                        BoundedStream {
-                            inner,
-                            peer,
-                            limits: self.limits,
-                            accepted_at: Instant::now(),
-                            deadline,
-                            evicted,
-                        },
-                        address,
-                    );
-                }
-                Err(error) => {
-                    tracing::debug!(%error, "failed to accept HTTP connection; retrying");
-                    tokio::time::sleep(ACCEPT_BACKOFF).await;
-                }
-            }
-        }
+        // Serve the accepted connections first, or a burst could replace a probe before its request is read.
+        tokio::task::yield_now().await;
+        let (incoming, slot) = self.port.accept().await;
+        let address = incoming.peer;
+        let evicted = Box::pin(slot.evicted.clone().cancelled_owned());
+        let slot = Arc::new(slot);
+        let head_room = Arc::new(AtomicUsize::new(MAX_HEAD_BYTES));
+        let peer = Peer { address, slot, head_room, certified_user: Arc::default(), is_active: Arc::default() };
+        let inner = MaybeDone::Future(open(incoming, self.tls.clone(), peer.clone()).boxed());
+        let deadline = Box::pin(tokio::time::sleep(self.limits.idle_timeout));
+        (BoundedStream { inner, peer, limits: self.limits, accepted_at: Instant::now(), deadline, evicted }, address)
     }
 
     fn local_addr(&self) -> io::Result<SocketAddr> {
-        self.inner.local_addr()
+        Ok(self.port.listener.address())
     }
 }
 
@@ -156,18 +133,15 @@ impl Connected<IncomingStream<'_, BoundedListener>> for Peer {
     }
 }
 
-/// Runs the TLS handshake, if the port uses TLS.
-async fn open(stream: TcpStream, tls: Option<Arc<ListenerTls>>, peer: Peer) -> io::Result<Box<dyn ByteStream>> {
-    stream.set_nodelay(true)?;
-    let Some(tls) = tls else { return Ok(Box::new(stream)) };
-    let stream = TlsAcceptor::from(tls.context.config()).accept(stream).await.inspect_err(|error| {
-        tls.failed_handshakes.add(1);
-        tracing::debug!(peer = %peer.address, %error, "TLS handshake failed on the HTTP port");
-    })?;
-    if let Some(user) = tls.context.principal(stream.get_ref().1.peer_certificates()).map_err(io::Error::other)? {
+/// Opens the connection, and notes the user of the client's certificate.
+async fn open(incoming: Incoming, tls: Option<Arc<ListenerTls>>, peer: Peer) -> io::Result<Box<dyn ByteStream>> {
+    let Opened { stream, certificates } = http_port::open(incoming, tls.as_deref()).await?;
+    if let Some(tls) = tls
+        && let Some(user) = tls.context.principal(certificates.as_deref()).map_err(io::Error::other)?
+    {
         peer.certified_user.get_or_init(|| user);
     }
-    Ok(Box::new(stream))
+    Ok(stream)
 }
 
 /// A connection that fails once its deadline passes or it is evicted.
@@ -249,14 +223,16 @@ impl AsyncWrite for BoundedStream {
 
 #[cfg(test)]
 mod tests {
+    use goatq_net::{SocketConfig, Transport};
     use tokio::io::AsyncReadExt;
+    use tokio::net::TcpStream;
 
     use super::*;
 
     #[tokio::test]
     async fn idle_connection_times_out() {
-        let inner = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = inner.local_addr().unwrap();
+        let inner = Transport::System.bind(([127, 0, 0, 1], 0).into(), &SocketConfig::default()).unwrap();
+        let address = inner.address();
         let limits =
             ConnectionLimits { port: "port", count: 1, idle_timeout: Duration::from_millis(20), lifetime: None };
         let mut listener = BoundedListener::new(inner, None, limits, &Resources::default());
