@@ -4,14 +4,15 @@
 
 use std::borrow::Cow;
 
+use goatq_protocol::text::bytes_without_mark;
+
 /// Whether the bytes are UTF-8 without control characters other than tabs and line ends.
 pub fn is_text(bytes: &[u8]) -> bool {
     str::from_utf8(bytes).is_ok_and(|text| text.chars().all(|it| !it.is_control() || "\t\r\n".contains(it)))
 }
 
 pub(crate) fn starts_like_json(bytes: &[u8]) -> bool {
-    let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
-    matches!(bytes.trim_ascii_start(), [b'{' | b'[' | b'"', ..])
+    matches!(bytes_without_mark(bytes).trim_ascii_start(), [b'{' | b'[' | b'"', ..])
 }
 
 pub(crate) fn to_hex(bytes: &[u8]) -> String {
@@ -21,9 +22,8 @@ pub(crate) fn to_hex(bytes: &[u8]) -> String {
 
 /// Reads two digits per byte, with any white space between the bytes.
 pub(crate) fn from_hex(text: &str) -> Option<Vec<u8>> {
-    let digit = |byte: &u8| char::from(*byte).to_digit(16).map(|digit| digit as u8);
-    let pairs = text.split_whitespace().flat_map(|word| word.as_bytes().chunks(2));
-    pairs.map(|pair| Some(digit(&pair[0])? << 4 | digit(pair.get(1)?)?)).collect()
+    let words: Result<Vec<_>, _> = text.split_whitespace().map(hex::decode).collect();
+    Some(words.ok()?.concat())
 }
 
 /// The console's `overrides.tsx` has the same rule.

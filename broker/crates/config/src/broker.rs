@@ -11,6 +11,7 @@ use std::time::Duration;
 use goatq_auth::SecurityConfig;
 use goatq_controller::balance::BalanceSettings;
 use goatq_controller::service::SilenceConfig;
+use goatq_protocol::host_port::HostPort;
 use goatq_runtime::throttle::ThrottleConfig;
 
 use super::listener::Listener;
@@ -63,15 +64,6 @@ pub struct IdentityConfig {
     pub cluster_id: Option<String>,
 }
 
-/// A controller's configured address.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct QuorumAddress {
-    /// Host name or address, IPv6 without brackets.
-    pub host: String,
-    /// TCP port.
-    pub port: u16,
-}
-
 /// The metadata quorum and this node's role in it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QuorumConfig {
@@ -86,9 +78,9 @@ pub struct QuorumConfig {
     /// `controller.listener.names`, in upper case. The first is used to connect to controllers.
     pub listener_names: Vec<String>,
     /// `controller.quorum.voters`, by node id.
-    pub voters: BTreeMap<i32, QuorumAddress>,
+    pub voters: BTreeMap<i32, HostPort>,
     /// `controller.quorum.bootstrap.servers`, without this node itself.
-    pub servers: Vec<QuorumAddress>,
+    pub servers: Vec<HostPort>,
     /// `format.migration.lost.voters`.
     pub lost_voters: BTreeSet<i32>,
     /// `controller.quorum.auto.join.enable`.

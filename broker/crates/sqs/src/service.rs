@@ -20,7 +20,6 @@ use crate::error::{OVER_LIMIT, Result, UNAVAILABLE};
 use crate::metrics::{SqsCollector, SqsMetrics};
 use crate::mover;
 use crate::queue::{Queue, QueueCache};
-use crate::text::hex;
 use crate::waiting::Rooms;
 
 /// The connections to each other broker that all queues share.
@@ -123,7 +122,7 @@ impl Sqs {
         let keyring = self.node.config.keyring();
         let unavailable = |error| UNAVAILABLE.because(format!("The broker has no key for receipt handles: {error}."));
         if subject.get(&self.node.image(), RECEIPT_KEY).is_none() {
-            let value = Some(keyring.protect(RECEIPT_CONTEXT, &hex(&self.random::<32>())).map_err(unavailable)?);
+            let value = Some(keyring.protect(RECEIPT_CONTEXT, &hex::encode(self.random::<32>())).map_err(unavailable)?);
             self.swap(SwapSqsValue { subject, key: RECEIPT_KEY.to_owned(), expected: None, value }).await?;
         }
         let image = self.node.image();
