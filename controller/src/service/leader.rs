@@ -9,7 +9,6 @@ use tokio::time::{Instant, MissedTickBehavior};
 
 use super::calls::Announce;
 use super::disconnects::PROBE_INTERVAL;
-use super::writer::submit_error;
 use super::{Controller, QuorumNode, QuorumStatus, SubmitError};
 use crate::{
     decide::{
@@ -19,10 +18,7 @@ use crate::{
     },
     image::MetadataImage,
     liveness::{BrokerHeartbeat, HeartbeatOutcome, change},
-    raft::{
-        admission::{Admission, Refusal, admit},
-        membership::JointChange,
-    },
+    raft::admission::{Admission, Refusal, admit},
 };
 
 /// A voter contacted within this many milliseconds is a candidate for leadership transfer.
@@ -238,7 +234,6 @@ impl Controller {
         // Membership changes are serialized. A node that arrives during one retries.
         let Ok(_guard) = self.running.membership_lock.try_lock() else { return Err(self.not_leader()) };
         let Announce { node_id, node, .. } = announce;
-        let raft = &self.running.raft;
         let admission = {
             let metrics = self.running.server_metrics();
             if metrics.membership_config != metrics.committed_membership_config {
@@ -262,14 +257,9 @@ impl Controller {
                 ChangeMembers::SetNodes(BTreeMap::from([(id, node)]))
             }
         };
-        match raft.change_membership(JointChange(change), true).await {
-            Ok(_) => Ok(Ok(())),
-            // Another membership change is in progress; the node will retry.
-            Err(error) => Err(match submit_error(error) {
-                SubmitError::Defect(_) => self.not_leader(),
-                other => other,
-            }),
-        }
+        // If another membership change is in progress, the node retries.
+        self.change_members(change, true).await?.map_err(|_| self.not_leader())?;
+        Ok(Ok(()))
     }
 
     /// Announces this node to the leader and returns whether it was admitted. An observer gets no metadata until then.
