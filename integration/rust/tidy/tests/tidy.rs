@@ -103,23 +103,23 @@ const PURE: &[&str] = &[
     "controller/src/silence.rs",
     "controller/src/stall.rs",
     "controller/src/stops.rs",
-    "broker/crates/schema/src",
-    "broker/crates/registry/src",
-    "broker/crates/coordinator/src/group",
-    "broker/crates/partition/src/fetch/session.rs",
-    "broker/crates/partition/src/fetch/planner.rs",
-    "broker/crates/cluster/src/replica/fetcher/session.rs",
-    "broker/crates/cluster/src/tiering/ledger.rs",
-    "broker/crates/partition/src/replication",
-    "broker/crates/queues/src/scheduler",
-    "broker/crates/mirror/src/boundary.rs",
-    "broker/crates/mirror/src/cursor.rs",
-    "broker/crates/admin/src/backup/cut.rs",
-    "broker/crates/partition/src/validate.rs",
-    "broker/crates/partition/src/queue/message_ids.rs",
-    "broker/crates/cluster/src/probes/targets.rs",
-    "broker/crates/cluster/src/quorum/identity.rs",
-    "broker/crates/cluster/src/restarts/returns.rs",
+    "broker/features/schema/src",
+    "broker/features/registry/src",
+    "broker/core/coordinator/src/group",
+    "broker/core/partition/src/fetch/session.rs",
+    "broker/core/partition/src/fetch/planner.rs",
+    "broker/core/cluster/src/replica/fetcher/session.rs",
+    "broker/core/cluster/src/tiering/ledger.rs",
+    "broker/core/partition/src/replication",
+    "broker/features/queues/src/scheduler",
+    "broker/features/mirror/src/boundary.rs",
+    "broker/features/mirror/src/cursor.rs",
+    "broker/tools/admin/src/backup/cut.rs",
+    "broker/core/partition/src/validate.rs",
+    "broker/core/partition/src/queue/message_ids.rs",
+    "broker/core/cluster/src/probes/targets.rs",
+    "broker/core/cluster/src/quorum/identity.rs",
+    "broker/core/cluster/src/restarts/returns.rs",
 ];
 const IMPURE: &[&str] =
     &["tokio::", "std::fs::", "std::net::", "Instant::now", "SystemTime", "rand::", "std::thread", "std::env"];
@@ -132,10 +132,10 @@ const UNFINISHED: &[&str] = &["TODO", "FIXME", "XXX", "todo!(", "unimplemented!(
 /// for all that are not named.
 const LAYERS: &[(&str, &str)] = &[
     ("broker/src/", "main lib cli server"),
-    ("broker/crates/node/src/", "lib profile node schemas working_memory"),
-    ("broker/crates/cluster/src/", "lib tiering replica *"),
-    ("broker/crates/partition/src/", "lib * producer_memory remote fetch replication"),
-    ("broker/crates/runtime/src/", "lib telemetry *"),
+    ("broker/core/node/src/", "lib profile node schemas working_memory"),
+    ("broker/core/cluster/src/", "lib tiering replica *"),
+    ("broker/core/partition/src/", "lib * producer_memory remote fetch replication"),
+    ("broker/foundation/runtime/src/", "lib telemetry *"),
     (
         "storage/src/",
         "lib log_dir log commit producer segment cache transaction layout health io timed_mutex types config error",
@@ -432,7 +432,7 @@ fn targets_without_a_test_binary_have_no_tests() {
 /// These crates have several loggers, so each of their modules that logs needs a row of its own.
 #[test]
 fn modules_that_log_have_a_logger_name() {
-    let table = &sources()["broker/crates/runtime/src/telemetry/loggers/targets.rs"];
+    let table = &sources()["broker/foundation/runtime/src/telemetry/loggers/targets.rs"];
     let unnamed = matching_lines(|name, line| {
         let ["broker", "crates", krate @ ("cluster" | "partition" | "runtime"), "src", module, ..] =
             name.split(['/', '.']).collect::<Vec<_>>()[..]
@@ -462,7 +462,7 @@ fn unsafe_code_is_confined_and_explained() {
             let allowed =
                 ["uring", "syscall"].iter().any(|module| name.starts_with(&format!("storage/src/io/{module}")));
             let allowed = allowed || name == "protocol/security/src/sasl/gssapi/credential.rs";
-            let allowed = allowed || name == "broker/crates/runtime/src/threads/sockets.rs";
+            let allowed = allowed || name == "broker/foundation/runtime/src/threads/sockets.rs";
             let allowed = allowed || name == "broker/src/main.rs";
             if !allowed || !explained {
                 problems.push(format!("{name}:{}: {}", number + 1, line.trim()));

@@ -17,7 +17,7 @@ from schemas.oracle.protobuf_model import File, mutate, random_file, random_numb
 
 COUNT = 700
 
-BUILT_IN = Path(__file__).resolve().parents[4] / "broker/crates/schema/src/protobuf/builtin"
+BUILT_IN = Path(__file__).resolve().parents[4] / "broker/features/schema/src/protobuf/builtin"
 BUILT_IN_FILES = {
     "confluent/meta.proto": "confluent_meta.proto",
     "confluent/type/decimal.proto": "confluent_decimal.proto",

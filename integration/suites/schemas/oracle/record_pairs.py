@@ -2,7 +2,7 @@
 
     integration/run python -m schemas.oracle.record_pairs TYPE URL
 
-broker/crates/schema/tests/recorded.rs replays the file. Each run writes to a new context of the registry.
+broker/features/schema/tests/recorded.rs replays the file. Each run writes to a new context of the registry.
 """
 
 import argparse
@@ -21,7 +21,7 @@ from typing import Any
 from schemas.oracle.cases import Case, Schema
 from schemas.oracle.client import Client, Response
 
-TESTDATA = Path(__file__).resolve().parents[4] / "broker/crates/schema/testdata"
+TESTDATA = Path(__file__).resolve().parents[4] / "broker/features/schema/testdata"
 GENERATORS = {"avro": "avro_cases", "protobuf": "protobuf_cases", "json": "json_schema_cases"}
 FORMATS = {"avro": ["resolved"], "protobuf": ["serialized"], "json": []}
 # An invalid schema, and one on which the registry's own code throws. Any other error ends the run.

@@ -3,7 +3,7 @@
     integration/run python -m schemas.oracle.record_sequences URL BOOTSTRAP_SERVER TOPIC
 
 The registry must be empty and have no other user. GOATQ names the binary that reads its topic.
-broker/crates/registry/tests/registry/recorded.rs replays the file.
+broker/features/registry/tests/registry/recorded.rs replays the file.
 """
 
 import argparse
@@ -19,7 +19,7 @@ from schemas.oracle import sequence_differences as differences
 from schemas.oracle.client import Client, Response, quote
 from schemas.oracle.sequence_requests import Generator, Request
 
-OUTPUT = Path(__file__).resolve().parents[4] / "broker/crates/registry/testdata/sequences.jsonl.gz"
+OUTPUT = Path(__file__).resolve().parents[4] / "broker/features/registry/testdata/sequences.jsonl.gz"
 # Settings of these subjects mark where a sequence starts and ends in the topic.
 START, END = "sequence-start", "sequence-end"
 MAX_REFERENCE_DEPTH = 4

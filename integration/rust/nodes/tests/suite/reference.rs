@@ -116,7 +116,7 @@ fn start_standby(source: &Node) -> Node {
     let key_store = concat!(
         "ssl.keystore.location=",
         env!("CARGO_MANIFEST_DIR"),
-        "/../../../broker/crates/net/testdata/localhost.pem"
+        "/../../../broker/core/net/testdata/localhost.pem"
     );
     let node =
         Node::start_with_listener(Some("SSL://127.0.0.1:0"), &[key_store, "remote.log.storage.system.enable=true"])
