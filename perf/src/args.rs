@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use goatq_protocol::record::Compression;
-use goatq_protocol::typed;
+use goatq_text::typed;
 
 pub(crate) use crate::args::compare::CompareArgs;
 

@@ -7,11 +7,12 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use bytes::{Bytes, BytesMut};
 use goatq_protocol::client::{ClientCodec, decode_correlated, response_length};
-use goatq_protocol::host_port::HostPort;
 use goatq_protocol::message::{ApiVersionsRequest, ApiVersionsResponse};
 use goatq_protocol::wire::{Request, VersionRange, Versioned};
-use goatq_protocol::{ApiKey, ErrorCode, frame, typed};
+use goatq_protocol::{ApiKey, ErrorCode, frame};
 use goatq_security::client::{Renewal, RequestChannel};
+use goatq_text::host_port::HostPort;
+use goatq_text::typed;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 

@@ -7,16 +7,11 @@ extern crate self as goatq_protocol;
 
 mod api_key;
 pub mod client;
-pub mod columns;
 mod error_code;
 pub mod frame;
 pub mod header;
-pub mod host_port;
 pub mod message;
-pub mod properties;
 pub mod record;
-pub mod text;
-pub mod typed;
 mod uuid;
 pub mod wire;
 

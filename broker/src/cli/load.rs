@@ -24,7 +24,7 @@ pub(super) struct Loaded {
 
 /// Reads a configuration file, and adds the errors of single lines to `errors`.
 fn read_file(path: &Path, errors: &mut Vec<Problem>) -> anyhow::Result<Vec<Entry>> {
-    let text = goatq_protocol::properties::decode(&providers::read_file(path)?)?;
+    let text = goatq_text::properties::decode(&providers::read_file(path)?)?;
     let extension = path.extension().unwrap_or_default().to_ascii_lowercase();
     if extension == "yaml" || extension == "yml" {
         return Ok(yaml::parse(&text, path)?);
@@ -64,7 +64,7 @@ pub(super) fn diagnose(
         Some(path) => read_file(path, &mut errors).with_context(|| format!("configuration file {}", path.display()))?,
         None => Vec::new(),
     };
-    let decode = |text: std::ffi::OsString| goatq_protocol::properties::decode_variable(text.as_bytes());
+    let decode = |text: std::ffi::OsString| goatq_text::properties::decode_variable(text.as_bytes());
     let variables = std::env::vars_os().map(|(name, value)| (decode(name), decode(value))).collect();
     let command_line = args.set.iter().map(|pair| set_entry(pair)).collect::<anyhow::Result<_>>()?;
     let sources = Sources::merge(entries, variables, command_line, image_root);

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use goatq_protocol::typed;
+use goatq_text::typed;
 
 use crate::args::{UNITS, parse_amount, parse_bytes, parse_millis, parse_rate, parse_seconds};
 use crate::compare::{Running, Start};

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use goatq_protocol::columns::{self, pad};
+use goatq_text::columns::{self, pad};
 
 use crate::compare::WorkloadResults;
 use crate::compare::markdown::describe;

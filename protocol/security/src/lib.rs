@@ -9,7 +9,7 @@ pub mod reads;
 pub mod sasl;
 pub mod tls;
 
-pub use goatq_protocol::properties;
+pub use goatq_text::properties;
 
 /// Settings by Kafka's names, such as `ssl.keystore.location`, without listener prefixes. Values may be secrets.
 pub type Properties = std::collections::BTreeMap<String, String>;

@@ -144,7 +144,7 @@ impl Provider {
             Self::Directory { .. } if name.contains('/') => Err(fail("the key must be a file name without a slash")),
             Self::Directory { allowed } => {
                 let content = read_file(&check_path(&Path::new(path).join(name), allowed)?)?;
-                goatq_protocol::text::decode(&content).map_err(io::Error::other)
+                goatq_text::encoding::decode(&content).map_err(io::Error::other)
             }
         }
     }

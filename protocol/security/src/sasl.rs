@@ -54,7 +54,7 @@ fn read_text(path: &str) -> Result<String, SaslError> {
         Ok(length) if length as u64 > MAX_DOCUMENT_BYTES => {
             Err(SaslError::Config(format!("{path} is larger than {MAX_DOCUMENT_BYTES} bytes")))
         }
-        Ok(_) => goatq_protocol::text::decode_or_latin1(&bytes).map_err(|error| unreadable(&error)),
+        Ok(_) => goatq_text::encoding::decode_or_latin1(&bytes).map_err(|error| unreadable(&error)),
         Err(error) => Err(unreadable(&error)),
     }
 }

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, fmt::Write, str::FromStr};
 
 use goatq_protocol::Uuid;
-use goatq_protocol::properties::{entries, escape};
+use goatq_text::properties::{entries, escape};
 
 /// Name of the file in a log directory.
 pub(super) const FILE_NAME: &str = "meta.properties";
@@ -25,7 +25,7 @@ pub struct MetaProperties {
 impl MetaProperties {
     /// Parses the file, or returns the reason it is invalid.
     pub fn parse(content: &[u8]) -> Result<MetaProperties, String> {
-        let properties = properties(&goatq_protocol::text::decode(content).map_err(|error| error.to_string())?)?;
+        let properties = properties(&goatq_text::encoding::decode(content).map_err(|error| error.to_string())?)?;
         let get = |key: &str| properties.get(key).map(String::as_str);
         let required = |key: &str| get(key).ok_or_else(|| format!("it has no {key}"));
         match required("version")? {

@@ -15,12 +15,12 @@ use bytestring::ByteString;
 use goatq_controller::image::ProducerIdRanges;
 use goatq_controller::record::MirrorTopicRecord;
 use goatq_partition::{Partition, Writer};
-use goatq_protocol::host_port::HostPort;
 use goatq_protocol::message::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic, PartitionData};
 use goatq_protocol::message::list_offsets::{EARLIEST_TIMESTAMP, LATEST_TIMESTAMP};
 use goatq_protocol::{ErrorCode, PartitionId, Uuid};
 use goatq_rpc::mirror::{MirrorError, MirrorState};
 use goatq_runtime::backoff::{ExponentialBackoff, exponential_delay};
+use goatq_text::host_port::HostPort;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 

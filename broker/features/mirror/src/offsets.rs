@@ -10,7 +10,6 @@ use goatq_coordinator::group::error::GroupError;
 use goatq_coordinator::group::request::{
     CommitRequest, FetchRequest, FetchedOffset, OffsetToCommit, TopicOutcomes, TopicToCommit,
 };
-use goatq_protocol::host_port::HostPort;
 use goatq_protocol::message::list_groups::ListedGroup;
 use goatq_protocol::message::offset_fetch::{OffsetFetchResponsePartition, OffsetFetchResponseTopic};
 use goatq_protocol::message::{ListGroupsRequest, OffsetFetchRequest};
@@ -18,6 +17,7 @@ use goatq_protocol::record::NO_LEADER_EPOCH;
 use goatq_protocol::{ErrorCode, Uuid};
 use goatq_rpc::mirror::{CopiedOffsets, EndOffsets, MirrorError};
 use goatq_runtime::resources::Holder;
+use goatq_text::host_port::HostPort;
 
 use super::link::Link;
 use super::source::{SourceMetadata, check};

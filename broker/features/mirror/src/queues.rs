@@ -10,12 +10,12 @@ use goatq_config::queue::{GroupQueue, TopicQueue, registry};
 use goatq_controller::decide::mirrors::copied_settings;
 use goatq_controller::image::{ConfigKind, ConfigResource, MetadataImage, TopicImage};
 use goatq_coordinator::share::state::ShareKey;
-use goatq_protocol::host_port::HostPort;
 use goatq_protocol::message::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
 use goatq_protocol::message::describe_share_group_offsets::{DescribeShareGroupOffsetsRequest, ShareOffsetsGroup};
 use goatq_protocol::{ErrorCode, Uuid};
 use goatq_rpc::mirror::{EndOffsets, MirrorError};
 use goatq_rpc::queue_backlog::{EXPORT, QueueBacklogRequest, QueueSnapshot, VERSION};
+use goatq_text::host_port::HostPort;
 
 use super::Mirrors;
 use super::link::Link;

@@ -11,7 +11,6 @@ use goatq_net::client::{Client, ClientError};
 use goatq_net::pool::{ConnectionPool, Resend};
 use goatq_net::{Transport, dialer};
 use goatq_protocol::client::ClientCodec;
-use goatq_protocol::host_port::{HostPort, without_listener_name};
 use goatq_protocol::message::api_versions::ApiVersion;
 use goatq_protocol::message::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
 use goatq_protocol::message::metadata::{MetadataRequestTopic, MetadataResponsePartition, MetadataResponseTopic};
@@ -21,6 +20,7 @@ use goatq_protocol::message::{
 use goatq_protocol::wire::Request;
 use goatq_protocol::{ApiKey, ErrorCode};
 use goatq_rpc::mirror::{EndOffsets, MirrorCall, MirrorError, VERSION};
+use goatq_text::host_port::{HostPort, without_listener_name};
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use tokio::time::timeout;

@@ -17,7 +17,7 @@ pub(crate) fn encode(value: &impl Serialize) -> String {
 
 /// Reads a request's body. serde_json refuses values nested deeper than 128 levels.
 pub(crate) fn body<T: DeserializeOwned>(body: &[u8]) -> Result<T, Refusal> {
-    let body = goatq_protocol::text::bytes_without_mark(body).trim_ascii();
+    let body = goatq_text::encoding::bytes_without_mark(body).trim_ascii();
     match body {
         b"" | b"null" => Err(Refusal::new(Code::NoBody, "The request has no body; send a JSON object")),
         [b'{', ..] => serde_json::from_slice(body).map_err(|error| bad_body(&error)),

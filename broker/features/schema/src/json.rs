@@ -92,7 +92,7 @@ impl JsonSchema {
 /// Returns a payload's text without a byte order mark.
 fn text_of(payload: &[u8]) -> Result<&str, InvalidValue> {
     let text = str::from_utf8(payload).map_err(|error| invalid_value(format!("the value is not UTF-8: {error}")))?;
-    Ok(goatq_protocol::text::without_mark(text))
+    Ok(goatq_text::encoding::without_mark(text))
 }
 
 fn invalid_value(reason: impl ToString) -> InvalidValue {

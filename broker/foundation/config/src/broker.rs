@@ -11,8 +11,8 @@ use std::time::Duration;
 use goatq_auth::SecurityConfig;
 use goatq_controller::balance::BalanceSettings;
 use goatq_controller::service::SilenceConfig;
-use goatq_protocol::host_port::HostPort;
 use goatq_runtime::throttle::ThrottleConfig;
+use goatq_text::host_port::HostPort;
 
 use super::listener::Listener;
 use super::scrub::ScrubConfig;

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::str::FromStr;
 use std::time::Duration;
 
-use goatq_protocol::typed::iso_duration;
+use goatq_text::typed::iso_duration;
 
 use super::layers::Layers;
 use super::queue::registry;

@@ -5,7 +5,7 @@ use std::fmt;
 use std::net::IpAddr;
 
 pub use goatq_controller::image::SecurityProtocol;
-use goatq_protocol::host_port::HostPort;
+use goatq_text::host_port::HostPort;
 
 /// An error parsing a listener or the security protocol map.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

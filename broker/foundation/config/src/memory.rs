@@ -1,7 +1,7 @@
 //! `memory.limits`: optional caps within the node's memory budget.
 
-use goatq_protocol::typed;
 use goatq_runtime::resources::Resource;
+use goatq_text::typed;
 
 use super::LiveConfig;
 use super::layers::Layers;

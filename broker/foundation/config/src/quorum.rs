@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use goatq_protocol::host_port::HostPort;
+use goatq_text::host_port::HostPort;
 
 use super::listener::Listener;
 

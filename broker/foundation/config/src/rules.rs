@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use goatq_protocol::host_port::HostPort;
+use goatq_text::host_port::HostPort;
 
 use super::BrokerConfig;
 use super::http::{LOGIN_LISTENER, tls_listener};

@@ -125,7 +125,7 @@ fn inline_service_account(options: &mut Options) -> Result<()> {
     let [path, key] = [GoogleConfigKey::ServiceAccount, GoogleConfigKey::ServiceAccountKey];
     let content = options.get(path.as_ref()).and_then(|file| goatq_security::providers::read_file(file.as_ref()).ok());
     let Some(content) = content else { return Ok(()) };
-    let text = goatq_protocol::text::decode(&content)
+    let text = goatq_text::encoding::decode(&content)
         .map_err(|error| ObjectError::settings(format!("cannot read the file of {}: {error}", path.as_ref())))?;
     if text.as_bytes() != content && !options.contains_key(key.as_ref()) {
         options.remove(path.as_ref());

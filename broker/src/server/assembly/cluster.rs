@@ -29,7 +29,6 @@ use goatq_net::server::{NetConfig, Server};
 use goatq_net::service::Service;
 use goatq_partition::directories::Directories;
 use goatq_protocol::Uuid;
-use goatq_protocol::host_port::HostPort;
 use goatq_runtime::budget::MemoryBudget;
 use goatq_runtime::telemetry::health::{Health, Problem};
 use goatq_runtime::threads::background::start_thread;
@@ -38,6 +37,7 @@ use goatq_runtime::threads::workers::Workers;
 use goatq_storage::config::Durability;
 use goatq_storage::io::Disk;
 use goatq_storage::log_dir::LogDir;
+use goatq_text::host_port::HostPort;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 

@@ -9,10 +9,10 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use goatq_config::LiveConfig;
 use goatq_config::live::hosts::PER_IP_OVERRIDES;
-use goatq_protocol::host_port::HostPort;
 use goatq_runtime::backoff::ExponentialBackoff;
 use goatq_runtime::telemetry::health::{Health, Problem};
 use goatq_security::names;
+use goatq_text::host_port::HostPort;
 use tokio::time::{sleep, timeout};
 
 use super::start::StartupContext;

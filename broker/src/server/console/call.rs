@@ -28,7 +28,7 @@ impl Call {
     }
 
     pub(super) fn body<T: DeserializeOwned>(&self) -> Result<T> {
-        let text = goatq_protocol::text::decode(&self.body)
+        let text = goatq_text::encoding::decode(&self.body)
             .map_err(|error| invalid(format!("invalid request body: {error}")))?;
         serde_json::from_str(&text).map_err(|error| invalid(format!("invalid request body: {error}")))
     }

@@ -6,8 +6,8 @@
 use std::fmt;
 
 use goatq_controller::image::BrokerImage;
-use goatq_protocol::host_port::HostPort;
 use goatq_runtime::telemetry::metrics::encode::Metric;
+use goatq_text::host_port::HostPort;
 use prometheus_client::encoding::DescriptorEncoder;
 
 use super::{View, count};

@@ -4,7 +4,7 @@
 
 use std::borrow::Cow;
 
-use goatq_protocol::text::bytes_without_mark;
+use goatq_text::encoding::bytes_without_mark;
 
 /// Whether the bytes are UTF-8 without control characters other than tabs and line ends.
 pub fn is_text(bytes: &[u8]) -> bool {

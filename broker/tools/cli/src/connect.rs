@@ -19,11 +19,11 @@ use goatq_net::client::{Client, ClientError};
 use goatq_net::dialer;
 use goatq_net::transport::Transport;
 use goatq_protocol::client::{ClientCodec, ResponseError};
-use goatq_protocol::host_port::HostPort;
 use goatq_protocol::message::{DescribeClusterRequest, MetadataRequest};
 use goatq_security::client::ClientSecurity;
 use goatq_security::sasl::SaslError;
 use goatq_security::{Properties, providers};
+use goatq_text::host_port::HostPort;
 use serde::Serialize;
 use tokio::time::{Instant, sleep, timeout};
 

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use goatq_config::queue::filter::Filter;
-use goatq_protocol::typed::{self, iso_duration};
 use goatq_runtime::clock::{Clock, SystemClock};
+use goatq_text::typed::{self, iso_duration};
 use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::Offset;
@@ -12,8 +12,8 @@ use jiff::tz::Offset;
 use goatq_admin::offsets::Position;
 use goatq_admin::reset::TopicSelection;
 
-pub use goatq_protocol::typed::key_value;
-pub(crate) use goatq_protocol::typed::{address, addresses, config};
+pub use goatq_text::typed::key_value;
+pub(crate) use goatq_text::typed::{address, addresses, config};
 
 /// A Unix time below this is in seconds. In milliseconds it would be before March 1973.
 const MIN_UNIX_MS: i64 = 100_000_000_000;

@@ -10,8 +10,8 @@ use std::process::ExitCode;
 use anyhow::Context;
 use clap::Subcommand;
 use goatq_admin::{AdminError, ErrorKind};
-use goatq_protocol::properties;
 use goatq_security::{Properties, providers};
+use goatq_text::properties;
 use serde_json::json;
 
 use crate::connect::properties::parse_file;

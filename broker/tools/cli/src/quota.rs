@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
-use goatq_protocol::typed;
+use goatq_text::typed;
 
 use super::connect::ClientArgs;
 use super::exit::usage;

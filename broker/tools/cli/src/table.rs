@@ -5,7 +5,7 @@ use std::fmt::{self, Display};
 use goatq_admin::configs::ConfigEntry;
 pub use goatq_admin::count;
 pub(crate) use goatq_admin::shown::escape;
-use goatq_protocol::columns::{self, pad};
+use goatq_text::columns::{self, pad};
 use jiff::SignedDuration;
 
 /// A longer cell does not widen its column.

@@ -82,7 +82,7 @@ fn read_password(path: &Path) -> anyhow::Result<String> {
     let mut content = Vec::new();
     source.take(MAX_PASSWORD_BYTES as u64 + 1).read_to_end(&mut content)?;
     ensure!(content.len() <= MAX_PASSWORD_BYTES, "it is longer than {MAX_PASSWORD_BYTES} bytes");
-    let text = goatq_protocol::text::decode(&content)?;
+    let text = goatq_text::encoding::decode(&content)?;
     let password = text.trim_end_matches(['\r', '\n']);
     if password.trim() != password || password.contains('\n') {
         eprintln!(

@@ -7,7 +7,7 @@ use std::io::{self, Read};
 use std::path::Path;
 use std::sync::Arc;
 
-use goatq_protocol::text;
+use goatq_text::encoding;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::TlsError;
@@ -135,7 +135,7 @@ fn append_file(path: &Path, bytes: &mut Vec<u8>) -> io::Result<()> {
     if bytes.len() + content.len() > MAX_STORE_BYTES {
         return Err(io::Error::other(format!("it is larger than {MAX_STORE_BYTES} bytes")));
     }
-    match text::decode(&content) {
+    match encoding::decode(&content) {
         Ok(text) => bytes.extend_from_slice(text.as_bytes()),
         // In a directory, the other files would hide that this one has been skipped.
         Err(error) if is_wide_pem(&content) => return Err(io::Error::other(error)),

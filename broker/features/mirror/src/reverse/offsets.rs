@@ -10,12 +10,12 @@ use goatq_controller::decide::mirrors::{MirrorChange, SettingChange};
 use goatq_controller::image::{ConfigKind, ConfigResource};
 use goatq_coordinator::group::error::GroupError;
 use goatq_coordinator::group::request::{FetchRequest, ListFilter, OffsetToCommit, TopicToCommit};
-use goatq_protocol::host_port::HostPort;
 use goatq_protocol::message::OffsetFetchRequest;
 use goatq_protocol::message::offset_fetch::OffsetFetchResponseTopic;
 use goatq_protocol::record::NO_LEADER_EPOCH;
 use goatq_protocol::{ErrorCode, Uuid};
 use goatq_rpc::mirror::{CopiedOffsets, EndOffsets, MirrorCall, MirrorError};
+use goatq_text::host_port::HostPort;
 
 use crate::link::Link;
 use crate::offsets::{OFFSETS_PER_COMMIT, first_error, list_groups, offset_to_commit};

@@ -29,7 +29,7 @@ pub(crate) struct SyntaxError {
 impl Document {
     /// Parses a value with at most [`MAX_DEPTH`] levels of arrays and objects.
     pub(crate) fn parse(text: &str, syntax: Syntax) -> Result<Self, SyntaxError> {
-        let text = goatq_protocol::text::without_mark(text);
+        let text = goatq_text::encoding::without_mark(text);
         let mut parser = Parser { text, rest: text, syntax };
         let document = parser.value(0)?;
         if syntax != Syntax::JsonSchema {

@@ -3,7 +3,7 @@
 //!
 //! `_` maps to `.`, `__` to `_`, and `___` to `-`.
 
-use goatq_protocol::properties;
+use goatq_text::properties;
 
 use super::{Entry, Origin, Problem, unknown};
 use crate::{overrides, table};

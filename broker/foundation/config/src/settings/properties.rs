@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use goatq_protocol::properties::{self, Property};
+use goatq_text::properties::{self, Property};
 
 use super::{Entry, Origin, Problem};
 

@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use goatq_protocol::properties::{decode, parse};
 use goatq_security::providers::read_file;
+use goatq_text::properties::{decode, parse};
 
 use super::{Entry, Origin, Problem, environment};
 use crate::check::list_items;

@@ -157,7 +157,7 @@ fn content(candidate: &Candidate, part: Part, bytes: &[u8], view: &dyn View, as_
     let text =
         text.ok_or_else(|| invalid("it is binary, and names no schema of this cluster's registry; name its type"))?;
     check_length(text)?;
-    let trimmed = goatq_protocol::text::without_mark(text).trim_start();
+    let trimmed = goatq_text::encoding::without_mark(text).trim_start();
     // A key such as 123 stays text, which a filter can compare both with '123' and with 123.
     if json.is_none() && !trimmed.starts_with(['{', '[', '"']) {
         return Ok(text.into());

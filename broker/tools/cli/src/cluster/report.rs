@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use goatq_protocol::columns::pad;
+use goatq_text::columns::pad;
 use serde::Serialize;
 
 use crate::table::list;

@@ -5,9 +5,9 @@
 use std::path::Path;
 
 use goatq_config::table::{broker_key, nearest};
-use goatq_protocol::properties;
 use goatq_security::tls::STORE_SOURCES;
 use goatq_security::{Properties, providers};
+use goatq_text::properties;
 
 use super::{SERVERS, warn};
 use crate::{exit, parse};

@@ -100,7 +100,7 @@ fn parse(content: &[u8]) -> anyhow::Result<Vec<Row>> {
     ensure!(content.len() <= MAX_FILE_BYTES, "it exceeds {} MiB; split it by group", MAX_FILE_BYTES >> 20);
     let is_workbook = content.starts_with(b"PK\x03\x04") || content.starts_with(b"\xd0\xcf\x11\xe0");
     ensure!(!is_workbook, "it is a spreadsheet's workbook; save it as CSV");
-    let text = goatq_protocol::text::decode(content)?;
+    let text = goatq_text::encoding::decode(content)?;
     let mut parser = Parser::default();
     // The first Macs ended lines with CR alone, and Excel still offers that.
     let line_end = if text.trim_end().contains('\n') { '\n' } else { '\r' };

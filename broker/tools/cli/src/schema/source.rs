@@ -60,5 +60,5 @@ fn read_text(path: &Path, limit: usize) -> anyhow::Result<String> {
         content.len() <= limit,
         "it is longer than {limit} bytes; move parts of it to other subjects and refer to them"
     );
-    Ok(goatq_protocol::text::decode(&content)?)
+    Ok(goatq_text::encoding::decode(&content)?)
 }

@@ -8,7 +8,7 @@ use std::io::{self, BufRead, BufReader, Cursor, Read};
 use anyhow::{Context, anyhow, ensure};
 use bytes::Bytes;
 use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE};
-use goatq_protocol::text;
+use goatq_text::encoding;
 
 /// The lines of one read of this size go out together.
 const INPUT_BUFFER_BYTES: usize = 512 << 10;
@@ -36,7 +36,7 @@ impl<R: Read> Lines<R> {
         let mut head = Vec::new();
         read_line(&mut self.input, UTF_8, &mut head).context(READ_FAILED)?;
         let (encoding, unmarked) =
-            text::split_mark(&head).map_err(|error| anyhow!("standard input: {error}, or pass --raw"))?;
+            encoding::split_mark(&head).map_err(|error| anyhow!("standard input: {error}, or pass --raw"))?;
         let mark_len = head.len() - unmarked.len();
         let warning = if mark_len == 0 {
             let is_wide = is_wide_ascii(&head, UTF_16LE) || is_wide_ascii(&head, UTF_16BE);
@@ -67,7 +67,7 @@ impl<R: Read> Lines<R> {
             self.lines_read += 1;
             ensure!(line.len() <= MAX_LINE_BYTES, "a line is longer than {MAX_LINE_BYTES} bytes");
             if self.encoding != UTF_8 {
-                let decoded = text::decode_as(self.encoding, &line);
+                let decoded = encoding::decode_as(self.encoding, &line);
                 line = decoded.with_context(|| format!("line {}", self.lines_read))?.into_owned().into();
             }
             if line.pop_if(|last| *last == b'\n').is_some() {
@@ -101,14 +101,14 @@ fn read_line(input: &mut impl BufRead, encoding: &'static Encoding, line: &mut V
 
 /// Nearly all bytes are valid UTF-16, so a line in it must also have an ASCII character, such as its line feed.
 fn is_text(line: &[u8], encoding: &'static Encoding) -> bool {
-    text::decode_as(encoding, line).is_ok_and(|text| {
+    encoding::decode_as(encoding, line).is_ok_and(|text| {
         !text.contains('\0') && (encoding == UTF_8 || text.is_empty() || text.contains(|c: char| c.is_ascii()))
     })
 }
 
 /// Returns whether the line starts with four printable ASCII characters in this form of UTF-16.
 fn is_wide_ascii(line: &[u8], encoding: &'static Encoding) -> bool {
-    let start = line.get(..8).and_then(|start| text::decode_as(encoding, start).ok());
+    let start = line.get(..8).and_then(|start| encoding::decode_as(encoding, start).ok());
     start.is_some_and(|start| start.chars().all(|c| c == ' ' || c.is_ascii_graphic()))
 }
 

@@ -26,7 +26,7 @@ pub(super) struct Scanner<'a> {
 
 impl<'a> Scanner<'a> {
     pub(super) fn new(text: &'a str) -> Self {
-        let text = goatq_protocol::text::without_mark(text);
+        let text = goatq_text::encoding::without_mark(text);
         let lines = text.trim();
         let line_end = if lines.contains('\r') && !lines.contains('\n') { '\r' } else { '\n' };
         Self {

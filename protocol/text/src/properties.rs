@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::text::{self, TextError};
+use crate::encoding::{self, TextError};
 
 /// The only characters that Java treats as whitespace in this format.
 const BLANKS: [char; 3] = [' ', '\t', '\u{c}'];
@@ -53,14 +53,14 @@ pub fn parse(content: &[u8]) -> Result<BTreeMap<String, String>, PropertiesError
 /// Decodes a configuration file, and converts its line ends to `\n`.
 ///
 /// # Errors
-/// See [`text::decode_or_latin1`].
+/// See [`encoding::decode_or_latin1`].
 pub fn decode(content: &[u8]) -> Result<String, TextError> {
-    text::decode_or_latin1(content).map(|text| normalize_line_ends(&text))
+    encoding::decode_or_latin1(content).map(|text| normalize_line_ends(&text))
 }
 
 /// Like [`decode`], for an environment variable. That cannot hold UTF-16, which has zero bytes.
 pub fn decode_variable(value: &[u8]) -> String {
-    normalize_line_ends(&text::utf8_or_latin1(text::bytes_without_mark(value)))
+    normalize_line_ends(&encoding::utf8_or_latin1(encoding::bytes_without_mark(value)))
 }
 
 fn normalize_line_ends(text: &str) -> String {
