@@ -186,7 +186,8 @@ check_packages() {
 }
 
 check_crates() {
-  cargo package --locked --no-verify --allow-dirty --quiet --package=goatq-{protocol-derive,protocol,security,storage,controller,broker} \
+  cargo package --locked --no-verify --allow-dirty --quiet --package=goatq-{protocol-derive,protocol,text,security,storage,metadata} \
+    --package=goatq-{controller,broker} \
     --package=goatq-{commit,runtime,objects,schema,registry,auth,config,net,rpc,partition,cluster,coordinator} \
     --package=goatq-{coordinator-host,queues,mirror,node,api,sqs,admin,cli}
 }

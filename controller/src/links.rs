@@ -18,9 +18,8 @@ use std::{
     time::Duration,
 };
 
+use goatq_metadata::stall::{StallDetector, StallLimits};
 use serde::{Deserialize, Serialize};
-
-use crate::stall::{StallDetector, StallLimits};
 
 /// A peer counts as reached for this many timeouts after its last response. Voters probe observers once per timeout.
 const REACHED_FOR_TIMEOUTS: u32 = 2;

@@ -13,14 +13,14 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use goatq_metadata::{
+    decide::{brokers::BrokerChange, directories::ReportDirectories},
+    image::BrokerImage,
+};
 use goatq_protocol::Uuid;
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    decide::{brokers::BrokerChange, directories::ReportDirectories},
-    image::BrokerImage,
-    raft::network::Loss,
-};
+use crate::raft::network::Loss;
 
 /// The heartbeat that a broker sends every `broker.heartbeat.interval.ms`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

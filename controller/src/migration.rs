@@ -9,11 +9,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use goatq_metadata::decide::features::raise_format_level;
+use goatq_metadata::decide::{Command, Context, Decision};
+use goatq_metadata::format::MIN_FORMAT_LEVEL;
 use serde::{Deserialize, Serialize};
-
-use crate::decide::features::raise_format_level;
-use crate::decide::{Command, Context, Decision};
-use crate::format::MIN_FORMAT_LEVEL;
 
 /// Why the migration waits for a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

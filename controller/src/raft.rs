@@ -24,7 +24,6 @@ pub mod log_store;
 pub mod membership;
 pub(crate) mod missing;
 pub mod network;
-pub(crate) mod origin;
 pub mod pieces;
 pub mod quorum_state;
 pub(crate) mod salvage;
@@ -74,7 +73,7 @@ pub struct EntryData {
     /// The `changed_index` of the image that the change was decided against. The change is applied only if it still
     /// matches, because another leader may have changed the image since.
     pub based_on: i64,
-    /// Encoded [`crate::record::MetadataRecord`]s.
+    /// Encoded [`goatq_metadata::record::MetadataRecord`]s.
     pub records: Bytes,
 }
 

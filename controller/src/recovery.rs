@@ -17,16 +17,17 @@ use std::{
 use bytes::{Bytes, BytesMut};
 use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, stream};
+use goatq_metadata::image::{MetadataImage, SharedImage};
 use goatq_protocol::Uuid;
 use openraft::{
     EntryPayload, RaftLogReader,
     storage::{RaftLogStorage, RaftLogStorageExt, RaftStateMachine},
 };
 use parking_lot::Mutex;
+pub use plan::{LocalReplica, PartitionOutcome, RecoveryPlan};
 use tokio::sync::watch;
 
 use crate::{
-    image::{MetadataImage, SharedImage},
     raft::{
         Entry, EntryData, LogId, Membership, QuorumNode, SnapshotMeta, Vote,
         admission::is_pending_voter,
@@ -43,7 +44,6 @@ use crate::{
         open::{Opened, Source, open_storage},
     },
 };
-pub use plan::{LocalReplica, PartitionOutcome, RecoveryPlan};
 
 /// Terms that recovery skips, so that its entries outrank those of elections which the survivor missed.
 pub(crate) const TERM_GAP: u64 = 1_000;

@@ -13,6 +13,15 @@ use std::{
 
 use bytestring::ByteString;
 use futures_util::future::BoxFuture;
+use goatq_metadata::SubmitError;
+use goatq_metadata::{
+    balance::{BalanceSettings, own_moves::OwnMoves},
+    decide::{Command, ConfigValidator, TopicDefaults},
+    feature::SupportedFeatures,
+    format::{LATEST_FORMAT_LEVEL, MIN_FORMAT_LEVEL},
+    image::{Endpoint, MetadataImage, SharedImage},
+    planted::Planted,
+};
 use goatq_protocol::Uuid;
 use goatq_storage::commit::group_commit::GroupCommit;
 use goatq_storage::io::Disk;
@@ -30,13 +39,7 @@ use tokio::{
 
 pub use crate::raft::QuorumNode;
 use crate::{
-    balance::{BalanceSettings, own_moves::OwnMoves},
-    decide::{Command, ConfigValidator, TopicDefaults},
-    feature::SupportedFeatures,
-    format::{LATEST_FORMAT_LEVEL, MIN_FORMAT_LEVEL},
-    image::{Endpoint, MetadataImage, SharedImage},
     liveness::{BrokerSessions, LostNodes},
-    planted::Planted,
     raft::{
         MetadataRaft,
         admission::Refusal,
@@ -83,7 +86,6 @@ mod workarounds;
 mod writer;
 
 pub use activity::{CommitTotals, QuorumActivity};
-pub use beacons::SilenceConfig;
 use calls::LeaderRequest;
 pub use clocks::CompareClock;
 pub use handover::{BeginHandover, DeposedLeader};
@@ -227,36 +229,13 @@ pub enum StartError {
     Storage(String),
     /// The log belongs to another cluster.
     #[error(transparent)]
-    WrongCluster(#[from] crate::decide::cluster::WrongCluster),
+    WrongCluster(#[from] goatq_metadata::decide::cluster::WrongCluster),
     /// The config is inconsistent.
     #[error("quorum configuration: {0}")]
     Config(String),
     /// Raft stopped.
     #[error("raft: {0}")]
     Raft(String),
-}
-
-/// Why a command failed.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
-pub enum SubmitError {
-    /// This node is not the quorum leader. Nothing was changed.
-    #[error("this node is not the active controller")]
-    NotLeader {
-        /// The current leader, if known.
-        leader: Option<i32>,
-    },
-    /// Leadership was lost with the change in flight, so the outcome is unknown.
-    #[error("quorum leadership was lost; the change may or may not have been applied")]
-    Unknown,
-    /// The change cannot be written.
-    #[error("the change is too large for the metadata log: {0}")]
-    TooLarge(String),
-    /// A bug, such as a decision that is inconsistent with its image. Nothing was changed.
-    #[error("internal controller error: {0}")]
-    Defect(String),
-    /// The controller has stopped, by request or because its disk failed.
-    #[error("the controller has stopped")]
-    Stopped,
 }
 
 /// The quorum state, for DescribeQuorum, health checks and metrics.
@@ -430,7 +409,7 @@ impl Controller {
         self.running.images.borrow().clone()
     }
 
-    /// Subscribes to new images. A slow subscriber sees only the latest; use [`crate::image::MetadataDelta::between`]
+    /// Subscribes to new images. A slow subscriber sees only the latest; use [`goatq_metadata::image::MetadataDelta::between`]
     /// to find what changed.
     pub fn watch(&self) -> watch::Receiver<Arc<MetadataImage>> {
         self.running.images.clone()

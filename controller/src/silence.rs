@@ -14,9 +14,10 @@ use std::{
     time::Duration,
 };
 
+use goatq_metadata::image::MetadataImage;
 use serde::{Deserialize, Serialize};
 
-use crate::{image::MetadataImage, links::Report};
+use crate::links::Report;
 
 /// Beacons, and ticks, in one timeout.
 pub(crate) const BEACONS_PER_TIMEOUT: u32 = 5;

@@ -8,9 +8,8 @@ use std::{
     time::Duration,
 };
 
+use goatq_metadata::image::PartitionImage;
 use serde::{Deserialize, Serialize};
-
-use crate::image::PartitionImage;
 
 /// A broker that has not asked for this long no longer waits.
 const REQUEST_LIFETIME: Duration = Duration::from_secs(5);

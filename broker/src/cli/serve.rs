@@ -10,7 +10,7 @@ use goatq_cli::signals;
 use goatq_config::listener::SecurityProtocol;
 use goatq_config::machine::{Machine, raise_open_files};
 use goatq_config::{LiveConfig, Settings};
-use goatq_controller::format::LATEST_FORMAT_LEVEL;
+use goatq_metadata::format::LATEST_FORMAT_LEVEL;
 use goatq_net::Transport;
 use goatq_runtime::clock::SystemClock;
 use goatq_runtime::telemetry::loggers::Loggers;

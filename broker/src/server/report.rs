@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use goatq_controller::balance::safeguards::BrokerProfile;
 use goatq_controller::service::BrokerReport;
+use goatq_metadata::balance::safeguards::BrokerProfile;
 use goatq_node::{Node, profile};
 use goatq_protocol::Uuid;
 use goatq_runtime::backoff::ExponentialBackoff;

@@ -23,7 +23,7 @@ use std::fmt;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use goatq_controller::image::{MetadataImage, PartitionImage, TopicImage};
+use goatq_metadata::image::{MetadataImage, PartitionImage, TopicImage};
 use goatq_node::Node;
 use goatq_partition::Partition;
 use goatq_runtime::telemetry::metrics::encode::{Metric, shorten_label};

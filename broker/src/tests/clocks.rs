@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use goatq_cluster::clocks::outlier_problem;
-use goatq_controller::decide::topics::{CreateTopics, NewTopic};
+use goatq_metadata::decide::topics::{CreateTopics, NewTopic};
 use goatq_node::Node;
 use goatq_protocol::record::{BatchBuilder, BatchOptions, NewRecord};
 use goatq_runtime::clock::{Clock, SystemClock};

@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use goatq_controller::decide::configs::{ConfigChange, ConfigOperation, IncrementalAlterConfigs};
-use goatq_controller::decide::topics::{CreateTopics, NewTopic};
-use goatq_controller::image::{ConfigResource, LOST_DIRECTORY};
+use goatq_metadata::decide::configs::{ConfigChange, ConfigOperation, IncrementalAlterConfigs};
+use goatq_metadata::decide::topics::{CreateTopics, NewTopic};
+use goatq_metadata::image::{ConfigResource, LOST_DIRECTORY};
 use goatq_partition::Partition;
 use goatq_partition::directories::ReplicaName;
 use goatq_partition::directories::moves::MoveRequestError;

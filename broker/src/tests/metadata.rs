@@ -5,9 +5,9 @@ use std::sync::Arc;
 use goatq_admin::Target;
 use goatq_cli::connect::ClientArgs;
 use goatq_config::internal_topic::InternalTopic;
-use goatq_controller::decide::configs::AlterConfigs;
-use goatq_controller::decide::topics::{CreateTopics, DeleteTopics, NewTopic, TopicReference};
-use goatq_controller::image::ConfigResource;
+use goatq_metadata::decide::configs::AlterConfigs;
+use goatq_metadata::decide::topics::{CreateTopics, DeleteTopics, NewTopic, TopicReference};
+use goatq_metadata::image::ConfigResource;
 use goatq_protocol::message::metadata::{MetadataRequest, MetadataRequestTopic};
 use goatq_storage::io::sim::SimDisk;
 

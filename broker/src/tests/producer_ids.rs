@@ -1,6 +1,6 @@
 //! Producer ids on a broker that loses the quorum.
 
-use goatq_controller::decide::topics::{CreateTopics, NewTopic};
+use goatq_metadata::decide::topics::{CreateTopics, NewTopic};
 
 use super::clocks::{start_cluster, until};
 use crate::server::assembly::RunningNode;

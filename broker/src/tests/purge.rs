@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use goatq_cluster::replica::tasks::purge::{INTERVAL, oldest};
-use goatq_controller::decide::topics::{CreateTopics, DeleteTopics, NewTopic, TopicReference};
-use goatq_controller::decide::undelete::HideTopics;
-use goatq_controller::image::{MetadataImage, records};
-use goatq_controller::replay::replay;
+use goatq_metadata::decide::topics::{CreateTopics, DeleteTopics, NewTopic, TopicReference};
+use goatq_metadata::decide::undelete::HideTopics;
+use goatq_metadata::image::{MetadataImage, records};
+use goatq_metadata::replay::replay;
 use goatq_protocol::record::{BatchBuilder, BatchOptions, NewRecord};
 use goatq_storage::io::sim::SimDisk;
 use goatq_storage::log::{AppendOptions, Origin};

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use goatq_config::table;
-use goatq_controller::decide::settings::{DURABILITY, MIN_ISR, SETTINGS};
-use goatq_controller::decide::topics::{CreateTopics, NewTopic};
+use goatq_metadata::decide::settings::{DURABILITY, MIN_ISR, SETTINGS};
+use goatq_metadata::decide::topics::{CreateTopics, NewTopic};
 use goatq_runtime::clock::SystemClock;
 use goatq_storage::io::sim::SimDisk;
 use tokio::net::TcpSocket;

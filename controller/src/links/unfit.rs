@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use goatq_metadata::{decide::TopicDefaults, image::MetadataImage};
+
 use super::NodeFault;
-use crate::{decide::TopicDefaults, image::MetadataImage};
 
 /// A copy of the active controller's findings, so that a search through all partitions delays no beacon.
 #[derive(Debug)]
@@ -45,11 +46,11 @@ impl UnfitNodes {
 
 #[cfg(test)]
 mod tests {
+    use goatq_metadata::record::{PartitionRecord, RegisterBrokerRecord, TopicRecord};
+    use goatq_metadata::replay::replay;
     use goatq_protocol::Uuid;
 
     use super::*;
-    use crate::record::{PartitionRecord, RegisterBrokerRecord, TopicRecord};
-    use crate::replay::replay;
 
     /// Returns a partition of each replication factor, on the first brokers.
     fn image(brokers: i32, factors: &[i32]) -> MetadataImage {

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, io, time::Duration};
 
+use goatq_metadata::SubmitError;
 use openraft::{EntryPayload, RaftLogReader, raft::VoteRequest};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -14,7 +15,6 @@ use super::{
     missing::Limits,
     network::{LeaderCall, QuorumRequest, QuorumResponse, QuorumTransport, TransportError},
 };
-use crate::service::SubmitError;
 
 /// Entries that one summary describes.
 const WINDOW: u64 = 16;

@@ -7,6 +7,10 @@ use std::{
 };
 
 use bytes::Bytes;
+use goatq_metadata::{
+    image::{Endpoint, SecurityProtocol},
+    record::EndpointPart,
+};
 use goatq_protocol::{
     Uuid,
     wire::{DecodeError, EncodeError, Message, Versioned},
@@ -18,10 +22,6 @@ use openraft::{
 use serde::{Deserialize, Serialize};
 
 use super::Membership;
-use crate::{
-    image::{Endpoint, SecurityProtocol},
-    record::EndpointPart,
-};
 
 /// A node of the quorum.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

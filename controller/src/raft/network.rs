@@ -9,6 +9,8 @@ use std::{collections::BTreeMap, future::Future, pin::Pin, sync::Arc, time::Dura
 use bytes::Bytes;
 use bytestring::ByteString;
 use futures_util::{Stream, TryFutureExt, future::BoxFuture, stream::BoxStream};
+use goatq_metadata::SubmitError;
+use goatq_metadata::image::Endpoint;
 use openraft::{
     AnyError, EntryPayload, OptionalSend, RaftNetworkFactory, RaftNetworkV2,
     errors::{RPCError, ReplicationClosed, StreamingError, Unreachable},
@@ -19,7 +21,6 @@ use openraft::{
     },
     type_config::alias::{SnapshotOf, VoteOf},
 };
-
 use parking_lot::RwLock;
 
 use super::{
@@ -28,11 +29,7 @@ use super::{
     interrupt::interruptible,
     snapshot::{self, SnapshotData},
 };
-use crate::{
-    image::Endpoint,
-    service::SubmitError,
-    service::calls::{is_beacon, is_heartbeat, is_urgent},
-};
+use crate::service::calls::{is_beacon, is_heartbeat, is_urgent};
 
 /// Soft limit on the record bytes in one append request.
 const APPEND_BYTES: usize = 1 << 20;

@@ -19,15 +19,15 @@ use std::{
 };
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use goatq_storage::io::{Disk, DiskFile, OpenMode};
-
-use super::{LogId, SnapshotMeta, StoredMembership, log_id, membership};
-use crate::{
+pub(crate) use check::{check, check_file};
+use goatq_metadata::{
     image::{MetadataImage, records},
     record::MetadataRecord,
     replay::replay,
 };
-pub(crate) use check::{check, check_file};
+use goatq_storage::io::{Disk, DiskFile, OpenMode};
+
+use super::{LogId, SnapshotMeta, StoredMembership, log_id, membership};
 
 const HEADER_MAGIC: u32 = 0x6751_5331;
 const FOOTER_MAGIC: u32 = 0x6751_5346;

@@ -3,6 +3,11 @@
 use std::{fmt, io, sync::Arc};
 
 use futures_util::{Stream, StreamExt};
+use goatq_metadata::{
+    image::{MetadataImage, SharedImage},
+    record::MetadataRecord,
+    replay::replay,
+};
 use openraft::{
     EntryPayload, OptionalSend, RaftSnapshotBuilder,
     storage::{EntryResponder, RaftStateMachine},
@@ -14,11 +19,6 @@ use super::{
     Applied, EntryData, LogId, MetadataRaft, StoredMembership,
     network::Members,
     snapshot::{self, SnapshotContent, SnapshotData, SnapshotStore},
-};
-use crate::{
-    image::{MetadataImage, SharedImage},
-    record::MetadataRecord,
-    replay::replay,
 };
 
 /// Owns the image. One per node.

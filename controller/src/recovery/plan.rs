@@ -2,13 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use goatq_protocol::Uuid;
-
-use crate::{
+use goatq_metadata::{
     durability::Marks,
     image::{MetadataImage, PartitionImage},
     record::{BrokerChangeRecord, BrokerEpochRecord, MetadataRecord, PartitionChangeRecord, ProducerIdsRecord},
 };
+use goatq_protocol::Uuid;
 
 /// Producer ids that recovery skips: the lost voters may have allocated blocks that the survivor never saw.
 const PRODUCER_ID_GAP: i64 = 1_000_000_000;
@@ -97,7 +96,8 @@ impl RecoveryPlan {
         // A fenced broker takes over when it is unfenced, as the only member of the ISR.
         // So does a marked replica, when it has compared its log.
         let is_marked = Marks::of(image, (topic_id, partition_id)).is_crashed(leader);
-        let active = if image.brokers.may_lead(leader) && !is_marked { leader } else { crate::image::NO_LEADER };
+        let active =
+            if image.brokers.may_lead(leader) && !is_marked { leader } else { goatq_metadata::image::NO_LEADER };
         let new_epoch = PartitionChangeRecord { topic_id, partition_id, leader: active, ..Default::default() };
         // The partition log may be newer than the metadata log. Each record raises the leader epoch by one.
         let last_epoch = local.map_or(-1, |(_, log)| log.last_epoch);
@@ -121,11 +121,12 @@ impl RecoveryPlan {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use crate::{
+    use goatq_metadata::{
         record::{PartitionRecord, RegisterBrokerRecord, TopicRecord},
         replay::replay,
     };
+
+    use super::*;
 
     const TOPIC: Uuid = Uuid::from_u128(1 << 80);
 

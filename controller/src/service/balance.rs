@@ -1,4 +1,4 @@
-//! The active controller's balancer task. Periodically and after metadata changes, it makes a plan ([`crate::balance`])
+//! The active controller's balancer task. Periodically and after metadata changes, it makes a plan ([`goatq_metadata::balance`])
 //! and submits it as ordinary reassignments.
 
 use std::{
@@ -8,12 +8,7 @@ use std::{
 
 use bytestring::ByteString;
 use futures_util::FutureExt;
-use goatq_protocol::Uuid;
-use openraft::async_runtime::watch::WatchReceiver;
-use tokio::time::Instant;
-
-use super::{Controller, SubmitError, calls::LeaderRequest, reports::Reports};
-use crate::{
+use goatq_metadata::{
     balance::{
         BalanceSchedule, BalanceSettings, DueWork, LeaderRacks, Limits, Load, Plan, ReplicaChange,
         own_moves::{Cancellation, OwnMoves},
@@ -28,8 +23,13 @@ use crate::{
         successors::HandoverCause,
     },
     image::{ConfigKind, MetadataImage, SharedImage},
-    raft::disk::blocking,
 };
+use goatq_protocol::Uuid;
+use openraft::async_runtime::watch::WatchReceiver;
+use tokio::time::Instant;
+
+use super::{Controller, SubmitError, calls::LeaderRequest, reports::Reports};
+use crate::raft::disk::blocking;
 
 /// Maximum changes logged individually per plan. The remainder is logged as a count.
 const MAX_LOGGED_CHANGES: usize = 20;

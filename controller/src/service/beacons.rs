@@ -3,13 +3,14 @@
 use std::{collections::BTreeSet, sync::OnceLock, time::Duration};
 
 use futures_util::future::{BoxFuture, join_all};
+use goatq_metadata::image::MetadataImage;
+use goatq_metadata::silence::SilenceConfig;
 use openraft::async_runtime::watch::WatchReceiver;
 use parking_lot::Mutex;
 use tokio::time::MissedTickBehavior;
 
 use super::{Controller, QuorumNode, SubmitError, calls::LeaderRequest};
 use crate::{
-    image::MetadataImage,
     links::Report,
     raft::guard::NodeClient,
     silence::{BEACONS_PER_TIMEOUT, Beacon, SilenceDetector},
@@ -19,17 +20,6 @@ use crate::{
 const MIN_TIMEOUT: Duration = Duration::from_millis(50);
 /// How often a stopping node asks whether the voters are still there.
 const PROBES_PER_ELECTION_TIMEOUT: u32 = 10;
-
-/// How this node takes part in detecting silent nodes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SilenceConfig {
-    /// `node.silence.timeout.ms`.
-    pub timeout: Duration,
-    /// Whether this node fences, and may be fenced, before the session timeout.
-    pub fences: bool,
-    /// Whether this node replaces the quorum leader, and may be replaced, before the election timeout.
-    pub elects: bool,
-}
 
 #[derive(Default)]
 pub(super) struct Beacons {

@@ -8,23 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, FutureExt};
-use goatq_protocol::Uuid;
-use openraft::async_runtime::watch::WatchReceiver;
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use tokio::time::Instant;
-
-use super::{
-    BeginHandover, CompareClock, Controller, QuorumStatus, SubmitError,
-    beacons::BeaconCall,
-    disconnects::ConfirmLoss,
-    export::ReadSnapshot,
-    forks::Superseded,
-    format::DescribeFormat,
-    identity::Identify,
-    reports::{BrokerReport, DescribeUsage},
-    voters::{AddVoter, ForgetNode, RemoveVoter},
-};
-use crate::{
+use goatq_metadata::{
     backoff::ExponentialBackoff,
     decide::{
         Command,
@@ -52,6 +36,24 @@ use crate::{
         topics::{CreateTopics, DeleteTopics},
         undelete::{HideTopics, PurgeTopics, UndeleteWithGrace},
     },
+};
+use goatq_protocol::Uuid;
+use openraft::async_runtime::watch::WatchReceiver;
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use tokio::time::Instant;
+
+use super::{
+    BeginHandover, CompareClock, Controller, QuorumStatus, SubmitError,
+    beacons::BeaconCall,
+    disconnects::ConfirmLoss,
+    export::ReadSnapshot,
+    forks::Superseded,
+    format::DescribeFormat,
+    identity::Identify,
+    reports::{BrokerReport, DescribeUsage},
+    voters::{AddVoter, ForgetNode, RemoveVoter},
+};
+use crate::{
     liveness::{BrokerHeartbeat, HeartbeatOutcome},
     raft::{
         QuorumNode,

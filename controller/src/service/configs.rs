@@ -1,10 +1,11 @@
 //! Lets config changes name dedicated controllers, which are in the quorum's membership but not in the metadata.
 
-use super::{Controller, SubmitError, calls::LeaderRequest};
-use crate::decide::{
+use goatq_metadata::decide::{
     Command, Context, Decision,
     configs::{AlterConfigs, AlterConfigsResponse, ConfigCommand, IncrementalAlterConfigs},
 };
+
+use super::{Controller, SubmitError, calls::LeaderRequest};
 
 #[derive(Clone)]
 struct WithQuorum<C> {

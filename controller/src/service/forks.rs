@@ -4,18 +4,14 @@ use std::{io, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::future::join_all;
+use goatq_metadata::origin::{HistoryClaim, Origin};
 use goatq_storage::io::{OpenMode, replace_file};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::{sync::OnceCell, time::Instant};
 
 use super::{Controller, MetadataStorage, StartError, SubmitError, calls::LeaderRequest, formation::JoinState};
-use crate::raft::{
-    guard::NodeClient,
-    history::FormationBlocker,
-    log_store,
-    origin::{HistoryClaim, Origin},
-};
+use crate::raft::{guard::NodeClient, history::FormationBlocker, log_store};
 
 /// Marks the metadata folder of the younger cluster, so that a restart does not serve it again.
 const MARKER_FILE: &str = "superseded";

@@ -7,18 +7,21 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use serde::{Deserialize, Serialize};
-
-use super::{Controller, QuorumNode, SubmitError, calls::LeaderRequest};
-use crate::{
+use goatq_metadata::origin::Origin;
+use goatq_metadata::{
     decide::{
         Command, Context, Decision,
         cluster::FormCluster,
         features::{FeatureRefusal, UpdateFeatures, UpdateFeaturesError, raise_format_level},
     },
     format::{BASE_FORMAT_LEVEL, FORMAT_FEATURE, Gate, LATEST_FORMAT_LEVEL, MIN_FORMAT_LEVEL},
+};
+use serde::{Deserialize, Serialize};
+
+use super::{Controller, QuorumNode, SubmitError, calls::LeaderRequest};
+use crate::{
     migration::Obstacles,
-    raft::{guard::NodeClient, network::TransportError, origin::Origin},
+    raft::{guard::NodeClient, network::TransportError},
 };
 
 /// How long a node may take to report its range.

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join_all;
+use goatq_metadata::backoff::ExponentialBackoff;
 use openraft::async_runtime::watch::WatchReceiver;
 
 use super::{Controller, QuorumNode, StartError, SubmitError, calls::LeaderRequest};
-use crate::backoff::ExponentialBackoff;
 use crate::raft::{
     LogId,
     guard::{LOG_DIVERGED, LogDiverged, NodeClient, PROBE_LOG, ProbeLog},

@@ -3,12 +3,13 @@
 //! Free space is not in the metadata. Placement therefore sees a full broker as fenced: it never leads a new partition,
 //! and gets a replica only if its rack has no other broker.
 
-use super::{Controller, SubmitError, calls::LeaderRequest};
-use crate::{
+use goatq_metadata::{
     decide::{Command, Context, Decision, partitions::CreatePartitions, topics::CreateTopics},
     record::BrokerChangeRecord,
     replay::replay,
 };
+
+use super::{Controller, SubmitError, calls::LeaderRequest};
 
 #[derive(Clone)]
 struct AvoidingFull<C> {

@@ -2,7 +2,7 @@
 //!
 //! The command is decided again after each drain, and is committed once it deposes no leader that was not asked to drain.
 //! A leader that proposes the change itself, because it stops or completes a reassignment, drains without being asked.
-//! Either way it reports the followers that lack records, and those [are passed over](crate::decide::successors).
+//! Either way it reports the followers that lack records, and those [are passed over](goatq_metadata::decide::successors).
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -11,12 +11,7 @@ use std::{
 };
 
 use futures_util::future::{BoxFuture, FutureExt, join, join_all};
-use goatq_protocol::Uuid;
-use serde::{Deserialize, Serialize};
-use tokio::{sync::RwLock, time::Instant};
-
-use super::{Controller, SubmitError, calls::LeaderRequest};
-use crate::{
+use goatq_metadata::{
     decide::{
         Command, Context, Decision,
         alter_partition::AlterPartition,
@@ -25,9 +20,14 @@ use crate::{
         syncs::ConfirmSyncs,
     },
     image::MetadataImage,
-    raft::guard::NodeClient,
     record::MetadataRecord,
 };
+use goatq_protocol::Uuid;
+use serde::{Deserialize, Serialize};
+use tokio::{sync::RwLock, time::Instant};
+
+use super::{Controller, SubmitError, calls::LeaderRequest};
+use crate::raft::guard::NodeClient;
 
 /// How long a change waits for a drain. The leaders that are done hold their producers meanwhile, for at most twice this.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);

@@ -4,6 +4,14 @@
 use std::{collections::BTreeMap, sync::atomic::Ordering, time::Duration};
 
 use futures_util::future::BoxFuture;
+use goatq_metadata::{
+    decide::{
+        brokers::{BrokerChange, ChangeBroker, UnknownBroker, registered},
+        fencing::absent_successors,
+        successors::{AfterDrain, IncompleteDrain},
+    },
+    image::MetadataImage,
+};
 use openraft::{ChangeMembers, ReadPolicy, async_runtime::watch::WatchReceiver};
 use tokio::time::{Instant, MissedTickBehavior};
 
@@ -11,12 +19,6 @@ use super::calls::Announce;
 use super::disconnects::PROBE_INTERVAL;
 use super::{Controller, QuorumNode, QuorumStatus, SubmitError};
 use crate::{
-    decide::{
-        brokers::{BrokerChange, ChangeBroker, UnknownBroker, registered},
-        fencing::absent_successors,
-        successors::{AfterDrain, IncompleteDrain},
-    },
-    image::MetadataImage,
     liveness::{BrokerHeartbeat, HeartbeatOutcome, change},
     raft::admission::{Admission, Refusal, admit},
 };

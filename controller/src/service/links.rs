@@ -6,16 +6,18 @@ use std::{
     time::Duration,
 };
 
+use goatq_metadata::{
+    decide::{TopicDefaults, unreachable::ReplaceLeader},
+    image::MetadataImage,
+    planted::Planted,
+};
 use openraft::raft::AppendEntriesRequest;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::{Controller, sessions::Fencing};
 use crate::{
-    decide::{TopicDefaults, unreachable::ReplaceLeader},
-    image::MetadataImage,
     links::{Links, LocalState, NodeFault, Report, Verdict, unfit::UnfitNodes},
-    planted::Planted,
     raft::Vote,
 };
 

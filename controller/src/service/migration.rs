@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use goatq_metadata::backoff::ExponentialBackoff;
+use goatq_metadata::format::MIN_FORMAT_LEVEL;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use super::format::FormatSupport;
 use super::{Controller, SubmitError};
-use crate::backoff::ExponentialBackoff;
-use crate::format::MIN_FORMAT_LEVEL;
 use crate::migration::{Migrate, Obstacles, Peer, Release, Survey};
 
 /// Between two rounds of requests.

@@ -2,12 +2,12 @@
 //!
 //! A registration takes the broker's last process out of its ISRs. After a power failure, that could leave a partition
 //! to a broker that never returns. So it waits until another member has responded, or they are [fenced
-//! together](crate::decide::fencing).
+//! together](goatq_metadata::decide::fencing).
 
 use futures_util::FutureExt;
+use goatq_metadata::decide::{Command, brokers::RegisterBroker, fencing::absent_successors};
 
 use super::{Controller, SubmitError, calls::LeaderRequest, disconnects::PROBE_INTERVAL};
-use crate::decide::{Command, brokers::RegisterBroker, fencing::absent_successors};
 
 impl LeaderRequest for RegisterBroker {
     const NAME: &'static str = "RegisterBroker";

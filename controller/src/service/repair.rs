@@ -6,13 +6,13 @@
 use std::{io, ops::Range, path::PathBuf, sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
+use goatq_metadata::backoff::ExponentialBackoff;
 use goatq_storage::{io::OpenMode, log::Log};
 use openraft::async_runtime::watch::WatchReceiver;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{Controller, MetadataStorage};
-use crate::backoff::ExponentialBackoff;
 use crate::raft::{disk::blocking, log_store, quorum_state::StateSlots, salvage, snapshot::SnapshotStore};
 
 /// How long one attempt waits for Raft.

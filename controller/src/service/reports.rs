@@ -2,14 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use goatq_metadata::{
+    balance::safeguards::BrokerProfile,
+    image::{BrokerImage, MetadataImage},
+};
 use goatq_protocol::Uuid;
 use serde::{Deserialize, Serialize};
 
 use super::{Controller, SubmitError, calls::LeaderRequest};
-use crate::{
-    balance::safeguards::BrokerProfile,
-    image::{BrokerImage, MetadataImage},
-};
 
 /// A broker's periodic report of its free space and the sizes of its partitions.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -163,9 +163,10 @@ impl Controller {
 
 #[cfg(test)]
 mod tests {
+    use goatq_metadata::record::{PartitionRecord, RegisterBrokerRecord, TopicRecord};
+    use goatq_metadata::replay::replay;
+
     use super::*;
-    use crate::record::{PartitionRecord, RegisterBrokerRecord, TopicRecord};
-    use crate::replay::replay;
 
     const TOPIC: Uuid = Uuid::from_u128(500);
 

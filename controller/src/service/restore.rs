@@ -4,11 +4,11 @@
 
 use std::collections::BTreeMap;
 
+use goatq_metadata::backoff::ExponentialBackoff;
 use goatq_protocol::Uuid;
 use openraft::RaftLogReader;
 
 use super::{Controller, QuorumNode};
-use crate::backoff::ExponentialBackoff;
 use crate::raft::{
     LogId,
     history::LogSummary,

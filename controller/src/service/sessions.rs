@@ -3,11 +3,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use futures_util::future::join_all;
-use openraft::async_runtime::watch::WatchReceiver;
-use tokio::time::Instant;
-
-use super::{Controller, QuorumStatus, disconnects::PROBE_INTERVAL};
-use crate::{
+use goatq_metadata::{
     decide::{
         brokers::registered,
         fencing::{FenceBrokers, absent_successors},
@@ -15,6 +11,10 @@ use crate::{
     image::MetadataImage,
     planted::Planted,
 };
+use openraft::async_runtime::watch::WatchReceiver;
+use tokio::time::Instant;
+
+use super::{Controller, QuorumStatus, disconnects::PROBE_INTERVAL};
 
 /// Backoff before retrying a failed fencing.
 const RETRY_BACKOFF: Duration = Duration::from_millis(500);

@@ -1,12 +1,12 @@
-//! The call with which nodes share their static settings; see [`crate::decide::settings`].
+//! The call with which nodes share their static settings; see [`goatq_metadata::decide::settings`].
 
 use futures_util::future::BoxFuture;
-
-use super::{Controller, SubmitError, calls::LeaderRequest};
-use crate::decide::{
+use goatq_metadata::decide::{
     Command, Context, Decision,
     settings::{FileSettings, Quorum, ReportSettings},
 };
+
+use super::{Controller, SubmitError, calls::LeaderRequest};
 
 #[derive(Clone)]
 struct ReportInQuorum {

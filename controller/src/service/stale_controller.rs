@@ -1,14 +1,14 @@
 //! A deliberate defect: the new controller applies a stale controller's decisions unchanged.
 
 use bytes::Bytes;
+use goatq_metadata::{
+    decide::{Command, Context, Decision},
+    record::MetadataRecord,
+};
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 
 use super::{Controller, SubmitError, calls::LeaderRequest};
-use crate::{
-    decide::{Command, Context, Decision},
-    record::MetadataRecord,
-};
 
 /// Records decided by a stale controller.
 #[derive(Clone, Debug, Serialize, Deserialize)]

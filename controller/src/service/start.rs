@@ -11,6 +11,12 @@ use std::{
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use goatq_metadata::{
+    decide::{ConfigValidator, cluster::FormCluster},
+    entropy::Entropy,
+    image::SharedImage,
+    planted::Planted,
+};
 use openraft::{Config, SnapshotPolicy, async_runtime::watch::WatchReceiver};
 use parking_lot::Mutex;
 use tokio::{
@@ -28,11 +34,7 @@ use super::{
     writer::{Rules, Writer},
 };
 use crate::{
-    decide::{ConfigValidator, cluster::FormCluster},
-    entropy::Entropy,
-    image::SharedImage,
     liveness::{BrokerSessions, LostNodes},
-    planted::Planted,
     raft::{
         admission::is_pending_voter,
         disk::blocking,
@@ -167,7 +169,7 @@ fn members(voters: &BTreeMap<u64, QuorumNode>) -> Members {
 fn rules(config: &ClusterConfig, validator: Arc<dyn ConfigValidator>) -> Rules {
     let entropy = Entropy::from_seed(config.seed);
     Rules {
-        footprint: crate::capacity::Footprint::default(),
+        footprint: goatq_metadata::capacity::Footprint::default(),
         validator,
         defaults: config.topic_defaults,
         supported: config.features.clone(),

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytestring::ByteString;
+use goatq_metadata::feature::KRAFT_VERSION;
 use goatq_protocol::Uuid;
 use openraft::{ChangeMembers, async_runtime::watch::WatchReceiver};
 use serde::{Deserialize, Serialize};
@@ -14,13 +15,10 @@ use super::calls::LeaderRequest;
 use super::leader::RECENT_CONTACT_MS;
 use super::writer::submit_error;
 use super::{Controller, QuorumNode, SubmitError};
-use crate::{
-    feature::KRAFT_VERSION,
-    raft::{
-        Membership,
-        membership::JointChange,
-        voters::{self, VoterError},
-    },
+use crate::raft::{
+    Membership,
+    membership::JointChange,
+    voters::{self, VoterError},
 };
 
 /// How long a change waits for the node or the previous change. Shorter than the timeout of a forwarded request.

@@ -6,6 +6,15 @@
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use bytes::{Bytes, BytesMut};
+use goatq_metadata::{
+    capacity::Footprint,
+    decide::{Command, ConfigValidator, Context, TopicDefaults},
+    entropy::Entropy,
+    feature::SupportedFeatures,
+    image::{MetadataImage, SharedImage},
+    record::MetadataRecord,
+    replay::replay,
+};
 use openraft::{
     Instant as _, ReadPolicy, ServerState,
     async_runtime::watch::WatchReceiver,
@@ -17,16 +26,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
 use super::{CommitTotals, MetadataQuorum, SubmitError, queue::JobReceiver};
-use crate::{
-    capacity::Footprint,
-    decide::{Command, ConfigValidator, Context, TopicDefaults},
-    entropy::Entropy,
-    feature::SupportedFeatures,
-    image::{MetadataImage, SharedImage},
-    raft::{Applied, EntryData, MetadataRaft, entry::MAX_ENTRY},
-    record::MetadataRecord,
-    replay::replay,
-};
+use crate::raft::{Applied, EntryData, MetadataRaft, entry::MAX_ENTRY};
 
 /// An entry accepts no more commands once its records reach this size.
 const BATCH_BYTES: usize = 1 << 20;

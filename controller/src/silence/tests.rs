@@ -1,8 +1,8 @@
+use goatq_metadata::record::{PartitionRecord, RegisterBrokerRecord, TopicRecord};
+use goatq_metadata::replay::replay;
 use goatq_protocol::Uuid;
 
 use super::*;
-use crate::record::{PartitionRecord, RegisterBrokerRecord, TopicRecord};
-use crate::replay::replay;
 
 const TIMEOUT: Duration = Duration::from_millis(1250);
 const TERM: u64 = 7;

@@ -5,10 +5,10 @@ use std::{fmt::Write as _, time::Duration};
 
 use datadriven::TestCase;
 use goatq_controller::{
-    image::BrokerImage,
     liveness::{BrokerHeartbeat, BrokerSessions, LostNodes, change},
     raft::network::Loss,
 };
+use goatq_metadata::image::BrokerImage;
 use goatq_protocol::Uuid;
 
 fn brokers(case: &TestCase) -> Vec<(i32, i64)> {

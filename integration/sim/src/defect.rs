@@ -1,6 +1,6 @@
 //! Deliberate defects, used to verify that the simulation detects them.
 
-use goatq_controller::planted::Planted;
+use goatq_metadata::planted::Planted;
 
 /// A defect enabled in a simulation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -27,7 +27,7 @@ pub mod topics;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use goatq_controller::image::MetadataImage;
+use goatq_metadata::image::MetadataImage;
 use goatq_node::Node;
 use goatq_partition::Partition;
 

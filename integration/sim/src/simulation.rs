@@ -44,7 +44,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use goatq_controller::image::PartitionImage;
+use goatq_metadata::image::PartitionImage;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use turmoil::{Builder, Sim};

@@ -6,8 +6,8 @@ pub(crate) mod encrypt;
 
 use bytes::Bytes;
 use goatq_auth::access_keys::AccessKey;
-use goatq_controller::decide::sqs::{SwapError, SwapSqsValue};
-use goatq_controller::image::AclOperation;
+use goatq_metadata::decide::sqs::{SwapError, SwapSqsValue};
+use goatq_metadata::image::AclOperation;
 use goatq_net::{CloseReason, Outcome};
 use goatq_protocol::ErrorCode;
 use goatq_protocol::wire::Versioned;

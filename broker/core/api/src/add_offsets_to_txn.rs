@@ -3,8 +3,8 @@
 //! Unlike Kafka, the broker may close the connection afterwards to wake [`librdkafka`].
 
 use goatq_config::internal_topic::InternalTopic;
-use goatq_controller::image::AclOperation;
 use goatq_coordinator::txn::request::AddRequest;
+use goatq_metadata::image::AclOperation;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::add_offsets_to_txn::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 use goatq_storage::transaction::ProducerEpoch;

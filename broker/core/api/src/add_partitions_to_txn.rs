@@ -6,9 +6,9 @@
 use std::collections::BTreeSet;
 
 use bytestring::ByteString;
-use goatq_controller::image::AclOperation;
 use goatq_coordinator::txn::request::AddRequest;
 use goatq_coordinator::txn::state::TopicPartition;
+use goatq_metadata::image::AclOperation;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::add_partitions_to_txn::{
     AddPartitionsToTxnPartitionResult, AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, AddPartitionsToTxnResult,

@@ -3,8 +3,8 @@
 //! The response always waits for the change to commit, even where version 1 allows responding earlier (KIP-1186),
 //! because auto-joining goatQ controllers do not use this API. The voter's endpoints are the ones it reported itself.
 
-use goatq_controller::image::AclOperation;
 use goatq_controller::service::voters::AddVoter;
+use goatq_metadata::image::AclOperation;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::{AddRaftVoterRequest, AddRaftVoterResponse};
 

@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 
 use bytestring::ByteString;
 use goatq_auth::quotas::entity::{Entity, EntityName, parse_ip};
-use goatq_controller::decide::configs::{ConfigChange, ConfigOperation, IncrementalAlterConfigs};
-use goatq_controller::image::AclOperation;
+use goatq_metadata::decide::configs::{ConfigChange, ConfigOperation, IncrementalAlterConfigs};
+use goatq_metadata::image::AclOperation;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::alter_client_quotas::{
     AlterClientQuotasRequest, AlterClientQuotasResponse, AlteredQuota, QuotaChange, QuotaChanges,

@@ -2,9 +2,9 @@
 //!
 //! KIP-133. Clients since 2.3 use IncrementalAlterConfigs instead. Broker loggers cannot be changed with this API.
 
-use goatq_controller::decide::configs::{AlterConfigs, ConfigChange, ConfigOperation};
-use goatq_controller::decide::owners::ConfigUpdate;
-use goatq_controller::image::{AclOperation, ConfigResource};
+use goatq_metadata::decide::configs::{AlterConfigs, ConfigChange, ConfigOperation};
+use goatq_metadata::decide::owners::ConfigUpdate;
+use goatq_metadata::image::{AclOperation, ConfigResource};
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::alter_configs::{
     AlterConfigsRequest, AlterConfigsResource, AlterConfigsResourceResponse, AlterConfigsResponse,

@@ -4,8 +4,8 @@
 
 mod feasible;
 
-use goatq_controller::decide::reassign::{AlterPartitionReassignments, ReassignError};
-use goatq_controller::image::AclOperation;
+use goatq_metadata::decide::reassign::{AlterPartitionReassignments, ReassignError};
+use goatq_metadata::image::AclOperation;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::alter_partition_reassignments::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, ReassignablePartitionResponse,

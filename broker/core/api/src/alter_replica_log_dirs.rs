@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use goatq_controller::image::AclOperation;
+use goatq_metadata::image::AclOperation;
 use goatq_partition::directories::{MoveRequestError, ReplicaName};
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::alter_replica_log_dirs::{

@@ -4,12 +4,12 @@
 use std::collections::BTreeMap;
 
 use bytestring::ByteString;
-use goatq_controller::image::AclOperation;
 use goatq_coordinator::group::consumer::Partitions;
 use goatq_coordinator::group::error::GroupError;
 use goatq_coordinator::group::share::request::{ShareGroupRequest, ShareGroupResponse};
 use goatq_coordinator::share::state::UNINITIALIZED_START_OFFSET;
 use goatq_coordinator_host::placement::Coordinator;
+use goatq_metadata::image::AclOperation;
 use goatq_protocol::message::alter_share_group_offsets::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, AlterSharePartition, AlteredSharePartition,
     AlteredShareTopic,

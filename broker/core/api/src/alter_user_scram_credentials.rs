@@ -10,8 +10,8 @@ use bytestring::ByteString;
 use goatq_auth::pairs::{Risk, is_sole_mechanism, risk};
 use goatq_auth::scram::{Credential, Hash, ITERATIONS};
 use goatq_auth::users::{credential, resource, store_credential};
-use goatq_controller::decide::configs::{ConfigChange, ConfigOperation, IncrementalAlterConfigs, keep_credential};
-use goatq_controller::image::{AclOperation, MetadataImage, is_paired_credential};
+use goatq_metadata::decide::configs::{ConfigChange, ConfigOperation, IncrementalAlterConfigs, keep_credential};
+use goatq_metadata::image::{AclOperation, MetadataImage, is_paired_credential};
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::alter_user_scram_credentials::{
     AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse, AlteredScramUser, ScramCredentialDeletion,

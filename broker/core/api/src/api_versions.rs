@@ -3,7 +3,7 @@
 //! KIP-511 (client software names, response to unknown versions), KIP-584 (features), KIP-1242 (detecting a client that
 //! reached the wrong cluster or node). The version list is derived entirely from the API table.
 
-use goatq_controller::feature::{ELIGIBLE_LEADER_REPLICAS_VERSION, FeatureRange, METADATA_VERSION, SupportedFeatures};
+use goatq_metadata::feature::{ELIGIBLE_LEADER_REPLICAS_VERSION, FeatureRange, METADATA_VERSION, SupportedFeatures};
 use goatq_protocol::message::api_versions::{
     ApiVersion, ApiVersionsRequest, ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey,
 };

@@ -1,8 +1,8 @@
 //! ConsumerGroupDescribe (69), versions 0-1: state and members of consumer groups (KIP-848, KIP-1099).
 
 use bytestring::ByteString;
-use goatq_controller::image::{AclOperation, MetadataImage};
 use goatq_coordinator::group::request;
+use goatq_metadata::image::{AclOperation, MetadataImage};
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::consumer_group_describe::{
     ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, DescribedConsumer, DescribedConsumerGroup,

@@ -7,9 +7,9 @@ use std::collections::BTreeSet;
 
 use bytestring::ByteString;
 use goatq_auth::authorizer::PrincipalContext;
-use goatq_controller::image::{AclOperation, ResourceType};
 use goatq_coordinator::group::error::GroupError;
 use goatq_coordinator::group::request::{ConsumerHeartbeat, ConsumerLeave, HeartbeatResult, TopicFilter};
+use goatq_metadata::image::{AclOperation, ResourceType};
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::consumer_group_heartbeat::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, MemberAssignment,

@@ -1,7 +1,7 @@
 //! CreateAcls (key 30, versions 1-3): creates allow and deny ACLs (KIP-140, KIP-290, KIP-1276).
 
-use goatq_controller::decide::acls::CreateAcls;
-use goatq_controller::image::AclOperation;
+use goatq_metadata::decide::acls::CreateAcls;
+use goatq_metadata::image::AclOperation;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::create_acls::{AclCreationResult, CreateAclsRequest, CreateAclsResponse};
 

@@ -3,10 +3,10 @@
 //! Unlike Kafka, the broker limits the number of tokens (`POLICY_VIOLATION`) and requires the owner to be a `User`.
 
 use goatq_auth::tokens::fingerprint;
-use goatq_controller::decide::tokens::CreateToken;
-use goatq_controller::entropy::Entropy;
-use goatq_controller::image::{AclOperation, ResourceType};
-use goatq_controller::record::DelegationTokenRecord;
+use goatq_metadata::decide::tokens::CreateToken;
+use goatq_metadata::entropy::Entropy;
+use goatq_metadata::image::{AclOperation, ResourceType};
+use goatq_metadata::record::DelegationTokenRecord;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::create_delegation_token::{
     CreateDelegationTokenRequest, CreateDelegationTokenResponse, TokenPrincipal,

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 use bytestring::ByteString;
 use goatq_config::sqs;
-use goatq_controller::decide::partitions::{CreatePartitions, CreatePartitionsError, MorePartitions};
-use goatq_controller::image::{AclOperation, MetadataImage};
+use goatq_metadata::decide::partitions::{CreatePartitions, CreatePartitionsError, MorePartitions};
+use goatq_metadata::image::{AclOperation, MetadataImage};
 use goatq_protocol::message::create_partitions::{
     CreatePartitionsRequest, CreatePartitionsResponse, CreatePartitionsTopic, CreatePartitionsTopicResult,
 };

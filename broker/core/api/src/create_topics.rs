@@ -9,9 +9,9 @@ use bytestring::ByteString;
 use goatq_cluster::auto_create::default_replication_factor;
 use goatq_config::describe;
 use goatq_config::internal_topic::InternalTopic;
-use goatq_controller::decide::topics::{CreateTopicError, CreateTopics, CreatedTopic, ManualAssignment, NewTopic};
-use goatq_controller::image::{AclOperation, ResourceType};
-use goatq_controller::topic_name::METADATA_TOPIC;
+use goatq_metadata::decide::topics::{CreateTopicError, CreateTopics, CreatedTopic, ManualAssignment, NewTopic};
+use goatq_metadata::image::{AclOperation, ResourceType};
+use goatq_metadata::topic_name::METADATA_TOPIC;
 use goatq_protocol::message::create_topics::{
     CreatableTopic, CreatableTopicConfigs, CreatableTopicResult, CreateTopicsRequest, CreateTopicsResponse,
 };

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use goatq_controller::decide::acls::DeleteAcls;
-use goatq_controller::image::{Acl, AclOperation};
+use goatq_metadata::decide::acls::DeleteAcls;
+use goatq_metadata::image::{Acl, AclOperation};
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::delete_acls::{
     DeleteAclsFilter, DeleteAclsFilterResult, DeleteAclsMatchingAcl, DeleteAclsRequest, DeleteAclsResponse,

@@ -8,9 +8,9 @@ use std::collections::BTreeSet;
 
 use bytestring::ByteString;
 use goatq_config::queue::{GroupQueue, registry};
-use goatq_controller::decide::configs::{ConfigChange, ConfigOperation, IncrementalAlterConfigs};
-use goatq_controller::image::{AclOperation, ConfigResource};
 use goatq_coordinator::group::error::GroupError;
+use goatq_metadata::decide::configs::{ConfigChange, ConfigOperation, IncrementalAlterConfigs};
+use goatq_metadata::image::{AclOperation, ConfigResource};
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::delete_groups::{DeletableGroupResult, DeleteGroupsRequest, DeleteGroupsResponse};
 

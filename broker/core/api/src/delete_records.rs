@@ -8,8 +8,8 @@ use std::time::Duration;
 use goatq_cluster::replica::in_sync::low_watermark;
 use goatq_cluster::tiering::TierError;
 use goatq_config::schemas::TOPIC as SCHEMAS;
-use goatq_controller::decide::log_starts::{LogStart, RecordLogStarts};
-use goatq_controller::image::AclOperation;
+use goatq_metadata::decide::log_starts::{LogStart, RecordLogStarts};
+use goatq_metadata::image::AclOperation;
 use goatq_partition::{Partition, Writer};
 use goatq_protocol::message::delete_records::{
     DeleteRecordsPartition, DeleteRecordsPartitionResult, DeleteRecordsRequest, DeleteRecordsResponse,

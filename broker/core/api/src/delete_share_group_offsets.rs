@@ -1,7 +1,7 @@
 //! DeleteShareGroupOffsets (92), version 0: deletes an empty share group's offsets for the given topics (KIP-932).
 
-use goatq_controller::image::AclOperation;
 use goatq_coordinator::group::error::GroupError;
+use goatq_metadata::image::AclOperation;
 use goatq_protocol::message::delete_share_group_offsets::{
     DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse, DeletedShareTopic,
 };

@@ -7,9 +7,9 @@
 use std::collections::BTreeSet;
 
 use goatq_config::schemas;
-use goatq_controller::decide::topics::{DeleteTopicError, DeleteTopics, TopicReference};
-use goatq_controller::decide::undelete::HideTopics;
-use goatq_controller::image::AclOperation;
+use goatq_metadata::decide::topics::{DeleteTopicError, DeleteTopics, TopicReference};
+use goatq_metadata::decide::undelete::HideTopics;
+use goatq_metadata::image::AclOperation;
 use goatq_protocol::message::delete_topics::{DeletableTopicResult, DeleteTopicsRequest, DeleteTopicsResponse};
 use goatq_protocol::{ApiKey, ErrorCode};
 

@@ -1,6 +1,6 @@
 //! DescribeAcls (key 29, versions 1-3): lists the ACLs that match a filter (KIP-140, KIP-290).
 
-use goatq_controller::image::AclOperation;
+use goatq_metadata::image::AclOperation;
 use goatq_protocol::message::describe_acls::{
     AclDescription, DescribeAclsRequest, DescribeAclsResource, DescribeAclsResponse,
 };

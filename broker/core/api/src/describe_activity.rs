@@ -3,8 +3,8 @@
 
 use goatq_auth::mechanisms::SaslConfig;
 use goatq_auth::pairs::{Risk, risk};
-use goatq_controller::balance::safeguards::BrokerProfile;
-use goatq_controller::image::{AclOperation, ConfigKind, MetadataImage, ResourceType};
+use goatq_metadata::balance::safeguards::BrokerProfile;
+use goatq_metadata::image::{AclOperation, ConfigKind, MetadataImage, ResourceType};
 use goatq_protocol::ErrorCode;
 use goatq_rpc::describe_activity::{DescribeActivityResponse, NodeHealth, PasswordRisks};
 use goatq_runtime::telemetry::health::Problem;

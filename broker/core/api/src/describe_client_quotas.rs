@@ -2,7 +2,7 @@
 
 use bytestring::ByteString;
 use goatq_auth::quotas::entity::{CLIENT_ID, Entity, EntityName, IP, USER};
-use goatq_controller::image::AclOperation;
+use goatq_metadata::image::AclOperation;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::describe_client_quotas::{
     DescribeClientQuotasRequest, DescribeClientQuotasResponse, DescribedQuota, QuotaEntity, QuotaFilter, QuotaValue,

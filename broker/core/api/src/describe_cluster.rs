@@ -1,7 +1,7 @@
 //! DescribeCluster (key 60, versions 0-2): cluster id, controller and brokers (KIP-700), optionally including fenced
 //! brokers (KIP-1073).
 
-use goatq_controller::image::AclOperation;
+use goatq_metadata::image::AclOperation;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::describe_cluster::{
     DescribeClusterBroker, DescribeClusterRequest, DescribeClusterResponse,

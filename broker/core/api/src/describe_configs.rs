@@ -14,8 +14,8 @@ use goatq_config::client_metrics;
 use goatq_config::describe::{self, Described};
 use goatq_config::key::{Key, Kind};
 use goatq_config::layers::Source;
-use goatq_controller::decide::settings::{NODE_SETTINGS_KEY, reported};
-use goatq_controller::image::{AclOperation, ConfigKind, ConfigResource};
+use goatq_metadata::decide::settings::{NODE_SETTINGS_KEY, reported};
+use goatq_metadata::image::{AclOperation, ConfigKind, ConfigResource};
 use goatq_net::certificates::CERTIFICATE_EXPIRY;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::describe_configs::{

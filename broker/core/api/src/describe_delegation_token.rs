@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 
 use bytestring::ByteString;
 use goatq_auth::tokens::TokenConfig;
-use goatq_controller::image::{AclOperation, ResourceType};
-use goatq_controller::record::DelegationTokenRecord;
+use goatq_metadata::image::{AclOperation, ResourceType};
+use goatq_metadata::record::DelegationTokenRecord;
 use goatq_protocol::message::describe_delegation_token::{
     DescribeDelegationTokenRequest, DescribeDelegationTokenResponse, DescribedDelegationToken,
 };

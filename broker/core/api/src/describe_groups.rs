@@ -5,10 +5,10 @@
 use std::collections::BTreeSet;
 
 use bytestring::ByteString;
-use goatq_controller::image::AclOperation;
 use goatq_coordinator::group::error::GroupError;
 use goatq_coordinator::group::request;
 use goatq_coordinator::group::state::GroupState;
+use goatq_metadata::image::AclOperation;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::describe_groups::{
     DescribeGroupsRequest, DescribeGroupsResponse, DescribedGroup, DescribedGroupMember,

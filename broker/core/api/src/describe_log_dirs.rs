@@ -9,9 +9,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytestring::ByteString;
-use goatq_controller::durability::Durability;
-use goatq_controller::image::{AclOperation, MetadataImage};
-use goatq_controller::topic_name::is_hidden;
+use goatq_metadata::durability::Durability;
+use goatq_metadata::image::{AclOperation, MetadataImage};
+use goatq_metadata::topic_name::is_hidden;
 use goatq_partition::PartitionRegistry;
 use goatq_partition::directories::{Directories, normalize_path};
 use goatq_protocol::ErrorCode;

@@ -1,8 +1,8 @@
 //! DescribeProducers (key 61, version 0): lists a partition's active producers (KIP-664). Any replica can serve the
 //! request.
 
-use goatq_controller::image::AclOperation;
-use goatq_controller::topic_name;
+use goatq_metadata::image::AclOperation;
+use goatq_metadata::topic_name;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::describe_producers::{
     DescribeProducersRequest, DescribeProducersResponse, PartitionResponse, ProducerState, TopicResponse,

@@ -2,7 +2,7 @@
 //! leads. Each needs DESCRIBE on its group and its topic.
 
 use bytes::Bytes;
-use goatq_controller::image::{AclOperation, ResourceType};
+use goatq_metadata::image::{AclOperation, ResourceType};
 use goatq_net::Outcome;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::wire::Versioned;

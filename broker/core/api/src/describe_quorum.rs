@@ -3,9 +3,9 @@
 //! Only the quorum leader has this information, so every node forwards the query to it. Kafka's followers fetch,
 //! whereas goatQ's leader pushes, so the last fetch timestamp is the time of the follower's latest acknowledgement.
 
-use goatq_controller::image::AclOperation;
 use goatq_controller::service::{QuorumNode, QuorumStatus};
-use goatq_controller::topic_name::METADATA_TOPIC;
+use goatq_metadata::image::AclOperation;
+use goatq_metadata::topic_name::METADATA_TOPIC;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::describe_quorum::{
     DescribeQuorumListener, DescribeQuorumNode, DescribeQuorumPartition, DescribeQuorumReplica, DescribeQuorumRequest,

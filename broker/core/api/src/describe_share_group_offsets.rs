@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use bytestring::ByteString;
-use goatq_controller::image::AclOperation;
-use goatq_controller::topic_name::is_hidden;
 use goatq_coordinator::group::error::GroupError;
 use goatq_coordinator::share::error::ShareStateError;
 use goatq_coordinator::share::state::{ShareKey, UNINITIALIZED_START_OFFSET};
+use goatq_metadata::image::AclOperation;
+use goatq_metadata::topic_name::is_hidden;
 use goatq_protocol::message::describe_share_group_offsets::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, DescribedShareOffsets,
     DescribedSharePartition, DescribedShareTopic, ShareOffsetsGroup, ShareOffsetsTopic,

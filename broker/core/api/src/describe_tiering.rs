@@ -1,6 +1,6 @@
 //! DescribeTiering, a private request: the state of a broker's tiered storage.
 
-use goatq_controller::image::AclOperation;
+use goatq_metadata::image::AclOperation;
 use goatq_rpc::describe_tiering::DescribeTieringResponse;
 
 use super::RequestContext;

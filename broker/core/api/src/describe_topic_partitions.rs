@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use bytestring::ByteString;
-use goatq_controller::image::{AclOperation, MetadataImage, PartitionImage, TopicImage};
-use goatq_controller::topic_name;
+use goatq_metadata::image::{AclOperation, MetadataImage, PartitionImage, TopicImage};
+use goatq_metadata::topic_name;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::describe_topic_partitions::{
     Cursor, DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse, DescribeTopicPartitionsResponsePartition,

@@ -2,8 +2,8 @@
 //! (KIP-664).
 
 use bytestring::ByteString;
-use goatq_controller::image::AclOperation;
 use goatq_coordinator::txn::state::{Txn, by_topic};
+use goatq_metadata::image::AclOperation;
 use goatq_protocol::message::describe_transactions::{
     DescribeTransactionsRequest, DescribeTransactionsResponse, TopicData, TransactionState,
 };

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use bytestring::ByteString;
 use goatq_auth::scram::Hash;
 use goatq_auth::users::credential;
-use goatq_controller::image::{AclOperation, ConfigKind, MetadataImage};
+use goatq_metadata::image::{AclOperation, ConfigKind, MetadataImage};
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::describe_user_scram_credentials::{
     DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse, ScramCredentialInfo, ScramUserResult,

@@ -5,10 +5,10 @@
 use std::collections::BTreeSet;
 
 use bytestring::ByteString;
-use goatq_controller::decide::elect_leaders::{
+use goatq_metadata::decide::elect_leaders::{
     ElectLeaders, ElectLeadersError, ElectLongest, ElectedLeader, ElectedLeaders, Election,
 };
-use goatq_controller::image::AclOperation;
+use goatq_metadata::image::AclOperation;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::elect_leaders::{
     ElectLeadersRequest, ElectLeadersResponse, PartitionResult, ReplicaElectionResult,

@@ -4,8 +4,8 @@
 //! the markers reach the partitions. From version 5, every transaction bumps the producer epoch (KIP-890) and the
 //! response carries the new one.
 
-use goatq_controller::image::AclOperation;
 use goatq_coordinator::txn::state::EndRequest;
+use goatq_metadata::image::AclOperation;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::end_txn::{EndTxnRequest, EndTxnResponse};
 use goatq_storage::transaction::ProducerEpoch;

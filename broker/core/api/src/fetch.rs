@@ -23,7 +23,7 @@ use std::time::Duration;
 use bytestring::ByteString;
 use goatq_auth::quotas::QuotaType;
 use goatq_cluster::replica::in_sync::LAG_CHECKS;
-use goatq_controller::image::AclOperation;
+use goatq_metadata::image::AclOperation;
 use goatq_net::{Outcome, Reply};
 use goatq_partition::fetch::planner::Isolation;
 use goatq_partition::fetch::session::{

@@ -7,7 +7,7 @@
 
 use bytestring::ByteString;
 use goatq_config::internal_topic::InternalTopic;
-use goatq_controller::image::{AclOperation, BrokerImage, Endpoint};
+use goatq_metadata::image::{AclOperation, BrokerImage, Endpoint};
 use goatq_protocol::message::find_coordinator::{Coordinator, FindCoordinatorRequest, FindCoordinatorResponse};
 use goatq_protocol::{ErrorCode, Uuid};
 

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use goatq_auth::login::Login;
-use goatq_controller::image::AclOperation;
+use goatq_metadata::image::AclOperation;
 use goatq_net::{Chunk, CloseReason, ConnectionInfo, Outcome, Service, Started};
 use goatq_node::Node;
 use goatq_protocol::frame::PREFIX_LEN;

@@ -1,7 +1,7 @@
 //! Heartbeat (12), versions 0-4: keeps a classic group member's session alive and notifies it of rebalances.
 
-use goatq_controller::image::AclOperation;
 use goatq_coordinator::group::request;
+use goatq_metadata::image::AclOperation;
 use goatq_protocol::message::heartbeat::{HeartbeatRequest, HeartbeatResponse};
 
 use super::RequestContext;

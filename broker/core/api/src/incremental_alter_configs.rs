@@ -3,9 +3,9 @@
 //! KIP-339, and KIP-412 for this node's loggers. Logger levels do not survive a restart.
 
 use bytestring::ByteString;
-use goatq_controller::decide::configs::{ConfigChange, ConfigOperation, IncrementalAlterConfigs};
-use goatq_controller::decide::owners::ConfigUpdate;
-use goatq_controller::image::AclOperation;
+use goatq_metadata::decide::configs::{ConfigChange, ConfigOperation, IncrementalAlterConfigs};
+use goatq_metadata::decide::owners::ConfigUpdate;
+use goatq_metadata::image::AclOperation;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::incremental_alter_configs::{
     AlterConfigsResource, AlterConfigsResourceResponse, AlterableConfig, IncrementalAlterConfigsRequest,

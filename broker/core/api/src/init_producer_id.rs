@@ -5,7 +5,7 @@
 //! and gets a bumped epoch, which fences the previous instance; any transaction that instance left open is aborted
 //! first. From version 3, a producer recovering from an error sends its current id and epoch (KIP-360).
 
-use goatq_controller::image::{AclOperation, ResourceType};
+use goatq_metadata::image::{AclOperation, ResourceType};
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
 use goatq_runtime::telemetry::log_limiter::log_limited;

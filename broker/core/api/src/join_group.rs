@@ -7,8 +7,8 @@
 use std::collections::BTreeSet;
 
 use bytestring::ByteString;
-use goatq_controller::image::AclOperation;
 use goatq_coordinator::group::request::{JoinRequest, Protocol};
+use goatq_metadata::image::AclOperation;
 use goatq_protocol::message::join_group::{
     JoinGroupRequest, JoinGroupRequestProtocol, JoinGroupResponse, JoinGroupResponseMember,
 };

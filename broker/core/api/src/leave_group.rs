@@ -2,8 +2,8 @@
 //!
 //! From version 3, a request can list several members and identify static ones by instance id (KIP-345).
 
-use goatq_controller::image::AclOperation;
 use goatq_coordinator::group::request::LeavingMember;
+use goatq_metadata::image::AclOperation;
 use goatq_protocol::message::leave_group::{LeaveGroupRequest, LeaveGroupResponse, MemberIdentity, MemberResponse};
 
 use super::RequestContext;

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use goatq_controller::image::{AclOperation, ConfigKind, MetadataImage};
+use goatq_metadata::image::{AclOperation, ConfigKind, MetadataImage};
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::list_config_resources::{
     ConfigResource, ListConfigResourcesRequest, ListConfigResourcesResponse,

@@ -2,8 +2,8 @@
 //!
 //! Version 4 filters by state (KIP-518), 5 by type (KIP-848).
 
-use goatq_controller::image::{AclOperation, ResourceType};
 use goatq_coordinator::group::request::ListFilter;
+use goatq_metadata::image::{AclOperation, ResourceType};
 use goatq_protocol::message::list_groups::{ListGroupsRequest, ListGroupsResponse, ListedGroup};
 
 use super::RequestContext;

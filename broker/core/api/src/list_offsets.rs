@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
-use goatq_controller::image::AclOperation;
+use goatq_metadata::image::AclOperation;
 use goatq_partition::fetch::planner::Isolation;
 use goatq_partition::{Partition, PartitionReadError};
 use goatq_protocol::ErrorCode;

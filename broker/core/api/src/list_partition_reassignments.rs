@@ -1,7 +1,7 @@
 //! ListPartitionReassignments (key 46, version 0): lists ongoing reassignments (KIP-455). Other partitions are omitted,
 //! because tools treat every listed partition as being reassigned.
 
-use goatq_controller::image::{AclOperation, TopicImage};
+use goatq_metadata::image::{AclOperation, TopicImage};
 use goatq_protocol::message::list_partition_reassignments::{
     ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse, ListPartitionReassignmentsTopics,
     OngoingPartitionReassignment, OngoingTopicReassignment,

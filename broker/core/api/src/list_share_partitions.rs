@@ -2,7 +2,7 @@
 //! partitions that broker leads or follows.
 
 use bytes::Bytes;
-use goatq_controller::image::AclOperation;
+use goatq_metadata::image::AclOperation;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::wire::Versioned;
 use goatq_rpc::list_share_partitions::{ListSharePartitionsRequest, ListSharePartitionsResponse, VERSION};

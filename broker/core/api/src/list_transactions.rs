@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use goatq_controller::image::{AclOperation, ResourceType};
 use goatq_coordinator::txn::request::TxnFilter;
 use goatq_coordinator::txn::state::TxnState;
+use goatq_metadata::image::{AclOperation, ResourceType};
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::list_transactions::{ListTransactionsRequest, ListTransactionsResponse, TransactionState};
 use goatq_runtime::re2::{Alphabet, Pattern};

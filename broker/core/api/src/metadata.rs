@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use bytestring::ByteString;
 use goatq_config::internal_topic::InternalTopic;
-use goatq_controller::image::{AclOperation, BrokerImage, MetadataImage, PartitionImage, TopicImage};
-use goatq_controller::topic_name;
+use goatq_metadata::image::{AclOperation, BrokerImage, MetadataImage, PartitionImage, TopicImage};
+use goatq_metadata::topic_name;
 use goatq_protocol::message::metadata::{
     MetadataRequest, MetadataRequestTopic, MetadataResponse, MetadataResponseBroker, MetadataResponsePartition,
     MetadataResponseTopic,

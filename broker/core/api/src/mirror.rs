@@ -6,8 +6,8 @@
 mod rights;
 
 use bytes::Bytes;
-use goatq_controller::decide::mirrors::CreateMirror;
-use goatq_controller::image::{AclOperation, ConfigKind};
+use goatq_metadata::decide::mirrors::CreateMirror;
+use goatq_metadata::image::{AclOperation, ConfigKind};
 use goatq_mirror::safety::add_differences;
 use goatq_mirror::standby;
 use goatq_net::Outcome;

@@ -1,6 +1,6 @@
 //! OffsetDelete (47), version 0: deletes a group's offsets for topics it is not subscribed to (KIP-496).
 
-use goatq_controller::image::AclOperation;
+use goatq_metadata::image::AclOperation;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::offset_delete::{
     OffsetDeleteRequest, OffsetDeleteRequestTopic, OffsetDeleteResponse, OffsetDeleteResponsePartition,

@@ -4,8 +4,8 @@
 //! (KIP-848). The member id and epoch (version 9) apply to consumer groups and are ignored for classic groups.
 
 use bytestring::ByteString;
-use goatq_controller::image::{AclOperation, MetadataImage};
 use goatq_coordinator::group::request::{FetchRequest, FetchedOffset, FetchedTopic};
+use goatq_metadata::image::{AclOperation, MetadataImage};
 use goatq_protocol::message::offset_fetch::{
     OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopics, OffsetFetchResponse,
     OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponsePartitions, OffsetFetchResponseTopic,

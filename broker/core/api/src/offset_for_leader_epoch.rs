@@ -1,7 +1,7 @@
 //! OffsetForLeaderEpoch (key 23, versions 2-4): returns a leader epoch's end offset, so clients can detect log
 //! truncation (KIP-101, KIP-320).
 
-use goatq_controller::image::AclOperation;
+use goatq_metadata::image::AclOperation;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::offset_for_leader_epoch::{
     EpochEndOffset, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse, OffsetForLeaderPartition,

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use goatq_config::queue::{GroupQueue, TopicQueue};
-use goatq_controller::image::AclOperation;
 use goatq_coordinator::share::state::ShareKey;
+use goatq_metadata::image::AclOperation;
 use goatq_net::{CloseReason, Outcome};
 use goatq_partition::Partition;
 use goatq_protocol::ErrorCode;

@@ -1,7 +1,7 @@
 //! ReadReplica, a private request: a broker reads this replica's batches, to repair its own.
 
 use bytes::Bytes;
-use goatq_controller::image::{AclOperation, NO_LEADER};
+use goatq_metadata::image::{AclOperation, NO_LEADER};
 use goatq_net::Outcome;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::wire::Versioned;

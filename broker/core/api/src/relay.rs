@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use goatq_cluster::inter_broker::InterBrokerClient;
-use goatq_controller::image::{AclOperation, ResourceType};
+use goatq_metadata::image::{AclOperation, ResourceType};
 use goatq_node::Node;
 use goatq_protocol::PartitionId;
 use goatq_protocol::frame::PREFIX_LEN;

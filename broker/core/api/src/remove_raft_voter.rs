@@ -1,9 +1,9 @@
 //! RemoveRaftVoter (key 81, version 0): removes a controller from the voter set (KIP-853). If still running, it
 //! continues as an observer. Unlike Kafka, it refuses if the voters that respond would be no majority afterwards.
 
-use goatq_controller::image::AclOperation;
 use goatq_controller::raft::voters::VoterError;
 use goatq_controller::service::voters::RemoveVoter;
+use goatq_metadata::image::AclOperation;
 use goatq_protocol::message::{RemoveRaftVoterRequest, RemoveRaftVoterResponse};
 
 use super::RequestContext;

@@ -3,7 +3,7 @@
 //! The sender vouches for the user. It must use the inter-broker listener and have ClusterAction.
 
 use bytes::Bytes;
-use goatq_controller::image::AclOperation;
+use goatq_metadata::image::AclOperation;
 use goatq_net::{CloseReason, Outcome};
 use goatq_node::schemas::{Call, Caller, Leadership, Response, WriteError};
 use goatq_protocol::ErrorCode;

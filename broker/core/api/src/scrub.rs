@@ -7,7 +7,7 @@
 use bytes::Bytes;
 use bytestring::ByteString;
 use goatq_cluster::replica::scrub::Selection;
-use goatq_controller::image::AclOperation;
+use goatq_metadata::image::AclOperation;
 use goatq_net::{CloseReason, Outcome};
 use goatq_protocol::ErrorCode;
 use goatq_protocol::wire::Versioned;

@@ -1,6 +1,6 @@
 //! ShareAcknowledge (79), versions 1-2: acknowledges records acquired by a share group member (KIP-932, KIP-1222).
 
-use goatq_controller::image::AclOperation;
+use goatq_metadata::image::AclOperation;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::share_acknowledge::{
     AcknowledgedPartition, AcknowledgedTopic, ShareAcknowledgeRequest, ShareAcknowledgeResponse,

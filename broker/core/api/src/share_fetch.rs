@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytestring::ByteString;
 use goatq_auth::quotas::QuotaType;
-use goatq_controller::image::AclOperation;
+use goatq_metadata::image::AclOperation;
 use goatq_net::Outcome;
 use goatq_protocol::message::fetch::LeaderIdAndEpoch;
 use goatq_protocol::message::share_fetch::{

@@ -1,9 +1,9 @@
 //! ShareGroupDescribe (77), version 1: state and members of share groups (KIP-932).
 
 use bytestring::ByteString;
-use goatq_controller::image::AclOperation;
 use goatq_coordinator::group::share::ASSIGNOR;
 use goatq_coordinator::group::share::request::ShareGroupDescription;
+use goatq_metadata::image::AclOperation;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::share_group_describe::{
     DescribedShareGroup, DescribedShareMember, ShareGroupDescribeRequest, ShareGroupDescribeResponse,

@@ -4,12 +4,12 @@
 //! assignment on its second heartbeat, five seconds later. In goatQ the first heartbeat waits for initialization.
 
 use bytestring::ByteString;
-use goatq_controller::image::AclOperation;
 use goatq_coordinator::group::error::GroupError;
 use goatq_coordinator::group::request::HeartbeatResult;
 use goatq_coordinator::group::share::request::{
     ShareGroupRequest, ShareGroupResponse, ShareHeartbeat, ShareHeartbeatResult, UninitializedPartitions,
 };
+use goatq_metadata::image::AclOperation;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::consumer_group_heartbeat::MemberAssignment;
 use goatq_protocol::message::share_group_heartbeat::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};

@@ -8,12 +8,12 @@ use std::collections::BTreeSet;
 use bytestring::ByteString;
 use goatq_config::group::streams::StreamsSettings;
 use goatq_config::internal_topic::InternalTopic;
-use goatq_controller::image::{AclOperation, ConfigResource};
-use goatq_controller::topic_name;
 use goatq_coordinator::group::streams::request::{
     StatusCode, StreamsHeartbeat, StreamsRequest, StreamsResponse, summarize,
 };
 use goatq_coordinator::group::streams::{STATIC_LEAVE_EPOCH, topology};
+use goatq_metadata::image::{AclOperation, ConfigResource};
+use goatq_metadata::topic_name;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::create_topics::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
 use goatq_protocol::message::streams_group_heartbeat::{

@@ -3,8 +3,8 @@
 //! Kafka needs a plugin to store it. Here the coordinator keeps it in memory while the group has members, and a new
 //! coordinator requests it again.
 
-use goatq_controller::image::AclOperation;
 use goatq_coordinator::group::streams::request::StreamsRequest;
+use goatq_metadata::image::AclOperation;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::{
     StreamsGroupTopologyDescriptionUpdateRequest, StreamsGroupTopologyDescriptionUpdateResponse,

@@ -2,9 +2,9 @@
 //!
 //! From version 5, the member must send the protocol type and name it expects the group to use (KIP-559).
 
-use goatq_controller::image::AclOperation;
 use goatq_coordinator::group::error::GroupError;
 use goatq_coordinator::group::request::SyncRequest;
+use goatq_metadata::image::AclOperation;
 use goatq_protocol::message::sync_group::{SyncGroupRequest, SyncGroupResponse};
 
 use super::RequestContext;

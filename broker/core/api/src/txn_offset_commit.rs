@@ -5,11 +5,11 @@
 
 use bytestring::ByteString;
 use goatq_config::internal_topic::InternalTopic;
-use goatq_controller::image::AclOperation;
 use goatq_coordinator::group::error::GroupError;
 use goatq_coordinator::group::request::{CommitRequest, TopicOutcomes};
 use goatq_coordinator::txn::error::TxnError;
 use goatq_coordinator::txn::request::AddRequest;
+use goatq_metadata::image::AclOperation;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::offset_commit::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use goatq_protocol::message::txn_offset_commit::{

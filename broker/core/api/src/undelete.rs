@@ -5,12 +5,12 @@
 //! one, because the ACLs of the new name will expose the records.
 
 use bytes::Bytes;
-use goatq_controller::decide::topics::CreateTopicError;
-use goatq_controller::decide::undelete::{
+use goatq_metadata::decide::topics::CreateTopicError;
+use goatq_metadata::decide::undelete::{
     PurgeTopics, UndeleteError, UndeleteTopic, UndeleteWithGrace, offline_partitions,
 };
-use goatq_controller::image::AclOperation;
-use goatq_controller::record::TopicDeletionRecord;
+use goatq_metadata::image::AclOperation;
+use goatq_metadata::record::TopicDeletionRecord;
 use goatq_net::{CloseReason, Outcome};
 use goatq_protocol::wire::Versioned;
 use goatq_protocol::{ErrorCode, Uuid};

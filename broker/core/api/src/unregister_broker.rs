@@ -3,9 +3,9 @@
 //! observer, it is also removed from metadata replication. Unlike Kafka, it refuses a running broker that is the only
 //! in-sync replica of a partition.
 
-use goatq_controller::decide::brokers::UnregisterBroker;
-use goatq_controller::image::{AclOperation, MetadataImage};
 use goatq_controller::service::voters::ForgetNode;
+use goatq_metadata::decide::brokers::UnregisterBroker;
+use goatq_metadata::image::{AclOperation, MetadataImage};
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 

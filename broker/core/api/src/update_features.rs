@@ -3,12 +3,12 @@
 //! KIP-584, KIP-1022: the updates are applied atomically. Version 0 has an allow-downgrade flag instead of upgrade
 //! types. From version 2, the response has only a top-level error.
 
-use goatq_controller::decide::features::{
+use goatq_metadata::decide::features::{
     FeatureRefusal, FeatureUpdate, UpdateFeatures, UpdateFeaturesError, UpgradeType,
 };
-use goatq_controller::feature::{ELIGIBLE_LEADER_REPLICAS_VERSION, STREAMS_VERSION};
-use goatq_controller::format::FORMAT_FEATURE;
-use goatq_controller::image::AclOperation;
+use goatq_metadata::feature::{ELIGIBLE_LEADER_REPLICAS_VERSION, STREAMS_VERSION};
+use goatq_metadata::format::FORMAT_FEATURE;
+use goatq_metadata::image::AclOperation;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::update_features::{
     FeatureUpdateKey, UpdatableFeatureResult, UpdateFeaturesRequest, UpdateFeaturesResponse,

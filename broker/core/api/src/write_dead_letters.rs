@@ -1,7 +1,7 @@
 //! WriteDeadLetters, a private request: commits the dead letters of another broker.
 
 use bytes::Bytes;
-use goatq_controller::image::AclOperation;
+use goatq_metadata::image::AclOperation;
 use goatq_net::Outcome;
 use goatq_protocol::wire::Versioned;
 use goatq_rpc::write_dead_letters::{VERSION as WRITE_DEAD_LETTERS, WriteDeadLettersRequest, WriteDeadLettersResponse};

@@ -6,9 +6,9 @@
 //!
 //! Unlike in Kafka, a marker's timestamp is the time of the coordinator's decision, which backups rely on.
 
-use goatq_controller::image::AclOperation;
 use goatq_coordinator::txn::wire::WriteTxnMarkersRequest;
 use goatq_coordinator_host::txn::markers::MarkerError;
+use goatq_metadata::image::AclOperation;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::write_txn_markers::{
     WritableTxnMarker, WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,

@@ -8,9 +8,9 @@ use goatq_config::internal_topic::InternalTopic;
 use goatq_config::queue::registry;
 use goatq_config::{BrokerConfig, LiveConfig, schemas};
 use goatq_controller::Controller;
-use goatq_controller::decide::topics::{CreateTopicError, CreateTopics, NewTopic};
-use goatq_controller::image::MetadataImage;
-use goatq_controller::service::SubmitError;
+use goatq_metadata::SubmitError;
+use goatq_metadata::decide::topics::{CreateTopicError, CreateTopics, NewTopic};
+use goatq_metadata::image::MetadataImage;
 use goatq_protocol::Uuid;
 use parking_lot::Mutex;
 

@@ -5,7 +5,7 @@ mod permits;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use goatq_controller::image::{ConfigResource, MetadataImage};
+use goatq_metadata::image::{ConfigResource, MetadataImage};
 use goatq_net::pool::{ConnectionPool, Resend};
 use goatq_protocol::PartitionId;
 use goatq_protocol::wire::Request;

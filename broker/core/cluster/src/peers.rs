@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytestring::ByteString;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use goatq_controller::image::Endpoint;
+use goatq_metadata::image::Endpoint;
 use goatq_net::client::{Client, ClientError};
 use goatq_net::transport::Stream;
 use goatq_protocol::ErrorCode;

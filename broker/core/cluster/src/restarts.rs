@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use goatq_controller::Controller;
-use goatq_controller::service::SubmitError;
+use goatq_metadata::SubmitError;
 use goatq_runtime::backoff::ExponentialBackoff;
 use goatq_runtime::telemetry::health::Health;
 use parking_lot::Mutex;

@@ -2,7 +2,7 @@
 //!
 //! Each tiered replica has a task for the length of a leader epoch.
 //!
-//! The other parts of tiered storage: the manifest's rules are in `goatq_controller::decide::remote`, its settings in
+//! The other parts of tiered storage: the manifest's rules are in `goatq_metadata::decide::remote`, its settings in
 //! `goatq_config::tiering`, reads in [`goatq_partition::remote`], and the object formats in [`goatq_objects`].
 
 mod adopt;
@@ -25,12 +25,12 @@ use std::time::Duration;
 use goatq_config::LiveConfig;
 use goatq_config::tiering::{TieringConfig, TopicTiering};
 use goatq_controller::Controller;
-use goatq_controller::decide::remote::{ChangeRemoteLog, RemoteAppend, RemoteLogError};
-use goatq_controller::entropy::Entropy;
-use goatq_controller::image::ConfigResource;
-use goatq_controller::planted::Planted;
-use goatq_controller::record::RemoteEntry;
-use goatq_controller::service::SubmitError;
+use goatq_metadata::SubmitError;
+use goatq_metadata::decide::remote::{ChangeRemoteLog, RemoteAppend, RemoteLogError};
+use goatq_metadata::entropy::Entropy;
+use goatq_metadata::image::ConfigResource;
+use goatq_metadata::planted::Planted;
+use goatq_metadata::record::RemoteEntry;
 use goatq_objects::ObjectError;
 use goatq_partition::remote::{RemoteLog, RemoteStore};
 use goatq_partition::{Partition, PartitionRegistry};

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use goatq_config::internal_topic::InternalTopic;
-use goatq_controller::image::{MetadataImage, TopicImage};
 use goatq_coordinator::runtime::Runtime;
 use goatq_coordinator::runtime::machine::StateMachine;
 use goatq_coordinator::runtime::shard::CallError;
+use goatq_metadata::image::{MetadataImage, TopicImage};
 use goatq_partition::PartitionRegistry;
 use goatq_protocol::PartitionId;
 use goatq_protocol::Uuid;

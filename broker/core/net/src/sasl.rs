@@ -10,7 +10,7 @@ use bytes::Bytes;
 use goatq_auth::audit::{Actor, AuditLog};
 use goatq_auth::mechanisms::{EnabledMechanism, MAX_VERIFICATIONS, Verifier};
 use goatq_auth::users::{Exchange, INVALID_TOKEN, Identity, SaslStep, StepResult, Users};
-use goatq_controller::image::SharedImage;
+use goatq_metadata::image::SharedImage;
 use goatq_protocol::frame::encode_response;
 use goatq_protocol::header::RequestHeader;
 use goatq_protocol::message::{

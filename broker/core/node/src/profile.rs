@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use goatq_config::table::topic_key;
-use goatq_controller::balance::defaults::{COORDINATOR_KEYS, TOPIC_KEYS};
-use goatq_controller::balance::safeguards::BrokerProfile;
+use goatq_metadata::balance::defaults::{COORDINATOR_KEYS, TOPIC_KEYS};
+use goatq_metadata::balance::safeguards::BrokerProfile;
 use goatq_storage::health::Reserve;
 use goatq_storage::log_dir::LogDir;
 

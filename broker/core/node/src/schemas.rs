@@ -23,7 +23,7 @@ use goatq_cluster::auto_create::AutoCreate;
 use goatq_cluster::inter_broker::InterBrokerClient;
 use goatq_cluster::metadata::applied::AppliedMetadata;
 use goatq_config::schemas::TOPIC;
-use goatq_controller::image::MetadataImage;
+use goatq_metadata::image::MetadataImage;
 use goatq_partition::{Partition, PartitionRegistry};
 use goatq_protocol::Uuid;
 use goatq_registry::{Cache, Counts};

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use goatq_config::safeguards::INTERNAL_TOPICS;
-use goatq_controller::planted::Planted;
+use goatq_metadata::planted::Planted;
 use goatq_storage::error::{AppendError as LogAppendError, LogError};
 use goatq_storage::health::DirHealth;
 use goatq_storage::io::is_resource_exhausted;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use goatq_controller::planted::Planted;
+use goatq_metadata::planted::Planted;
 use goatq_runtime::budget::MemoryBudget;
 use goatq_runtime::purgatory::{Purgatory, Watch};
 use goatq_runtime::resources::{Holder, Pool, Resource, Resources};

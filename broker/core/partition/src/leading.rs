@@ -5,10 +5,10 @@ pub(crate) mod handover;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use goatq_controller::decide::log_starts::LogStart;
-use goatq_controller::durability::{ALL_SYNCS, Durability};
-use goatq_controller::image::PartitionImage;
-use goatq_controller::planted::Planted;
+use goatq_metadata::decide::log_starts::LogStart;
+use goatq_metadata::durability::{ALL_SYNCS, Durability};
+use goatq_metadata::image::PartitionImage;
+use goatq_metadata::planted::Planted;
 use goatq_protocol::Uuid;
 use goatq_runtime::purgatory::{Signal, Watcher};
 use goatq_storage::io::BriefGuard;

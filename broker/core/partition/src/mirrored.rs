@@ -2,8 +2,8 @@
 
 use std::sync::atomic::Ordering;
 
-use goatq_controller::decide::mirrors::reversal::Rewind;
-use goatq_controller::image::ProducerIdRanges;
+use goatq_metadata::decide::mirrors::reversal::Rewind;
+use goatq_metadata::image::ProducerIdRanges;
 use goatq_protocol::record::{Batch, BatchHeader};
 use goatq_storage::error::{AppendError as LogAppendError, LogError};
 use goatq_storage::log::{AppendOptions, Origin, ProducerInfo};

@@ -18,8 +18,8 @@ use std::time::Duration;
 
 use goatq_config::TopicConfig;
 use goatq_config::schemas::SchemaValidation;
-use goatq_controller::planted::Planted;
-use goatq_controller::topic_name;
+use goatq_metadata::planted::Planted;
+use goatq_metadata::topic_name;
 use goatq_protocol::Uuid;
 use goatq_runtime::purgatory::{OffsetGate, Purgatory};
 use goatq_runtime::telemetry::log_limiter::SharedLogLimiter;

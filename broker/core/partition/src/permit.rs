@@ -9,7 +9,7 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use goatq_controller::planted::Planted;
+use goatq_metadata::planted::Planted;
 use goatq_protocol::wire::Records;
 use goatq_storage::error::AppendError as LogAppendError;
 use goatq_storage::health::{DirHealth, StagedBytes};

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use goatq_controller::planted::Planted;
+use goatq_metadata::planted::Planted;
 use goatq_protocol::record::split;
 use goatq_storage::io::IoClass;
 use goatq_storage::log::{Batches, Log, LogSlice, ViewError};

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use goatq_controller::topic_name::is_hidden;
+use goatq_metadata::topic_name::is_hidden;
 use goatq_protocol::Uuid;
 use parking_lot::RwLock;
 

@@ -4,8 +4,8 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
-use goatq_controller::image::{PartitionImage, SharedImage};
-use goatq_controller::planted::Planted;
+use goatq_metadata::image::{PartitionImage, SharedImage};
+use goatq_metadata::planted::Planted;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 

@@ -5,8 +5,8 @@ use std::fmt;
 
 use bytestring::ByteString;
 use futures_util::future::BoxFuture;
-use goatq_controller::decide::mirrors::{MirrorChange, MirrorChangeError, copied_acls, promoted_topics};
-use goatq_controller::image::{Acl, MetadataImage};
+use goatq_metadata::decide::mirrors::{MirrorChange, MirrorChangeError, copied_acls, promoted_topics};
+use goatq_metadata::image::{Acl, MetadataImage};
 use goatq_rpc::mirror::{MirrorError, Removal, Remove};
 
 use super::boundary::{Boundary, Sides};

@@ -7,10 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use goatq_auth::access_keys::AccessKey;
 use goatq_auth::keyring::KeyringError;
-use goatq_controller::decide::mirrors::copied_settings;
-use goatq_controller::decide::mirrors::reversal::promoted_mirrors;
-use goatq_controller::decide::sqs::{SqsSubject, SwapError, SwapSqsValue};
-use goatq_controller::image::{ConfigKind, ConfigResource, MetadataImage};
+use goatq_metadata::decide::mirrors::copied_settings;
+use goatq_metadata::decide::mirrors::reversal::promoted_mirrors;
+use goatq_metadata::decide::sqs::{SqsSubject, SwapError, SwapSqsValue};
+use goatq_metadata::image::{ConfigKind, ConfigResource, MetadataImage};
 use goatq_protocol::Uuid;
 use goatq_rpc::mirror::MirrorError;
 

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use bytestring::ByteString;
 use goatq_config::schemas;
-use goatq_controller::decide::acls::CreateAcls;
-use goatq_controller::decide::mirrors::{MirrorChange, copied_acls, is_shared_acl, literal_acls};
-use goatq_controller::image::{Acl, AclOperation, MetadataImage, PatternType, ResourceType};
+use goatq_metadata::decide::acls::CreateAcls;
+use goatq_metadata::decide::mirrors::{MirrorChange, copied_acls, is_shared_acl, literal_acls};
+use goatq_metadata::image::{Acl, AclOperation, MetadataImage, PatternType, ResourceType};
 use goatq_protocol::message::describe_acls::{AclDescription, DescribeAclsRequest, DescribeAclsResource};
 use goatq_protocol::{ErrorCode, Uuid};
 use goatq_rpc::mirror::MirrorError;

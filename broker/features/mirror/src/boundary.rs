@@ -9,8 +9,8 @@ use std::collections::BTreeSet;
 
 use bytestring::ByteString;
 use goatq_config::schemas;
-use goatq_controller::decide::mirrors::literal_acls;
-use goatq_controller::image::{Acl, AclOperation, ResourceType};
+use goatq_metadata::decide::mirrors::literal_acls;
+use goatq_metadata::image::{Acl, AclOperation, ResourceType};
 
 const EVERYONE: &str = "User:*";
 

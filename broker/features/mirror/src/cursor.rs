@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use goatq_controller::image::ProducerIdRanges;
+use goatq_metadata::image::ProducerIdRanges;
 use goatq_protocol::record::control::EndTxnMarker;
 use goatq_protocol::record::{Batch, BatchBuilder, BatchError, BatchHeader, BatchOptions, NO_TIMESTAMP, split};
 

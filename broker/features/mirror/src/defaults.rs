@@ -10,9 +10,9 @@ use goatq_config::check::list_items;
 use goatq_config::internal_topic::InternalTopic;
 use goatq_config::layers::Source;
 use goatq_config::{schemas, table};
-use goatq_controller::decide::configs::{ConfigChange, ConfigOperation, IncrementalAlterConfigs};
-use goatq_controller::image::{ConfigKind, ConfigResource};
-use goatq_controller::record::MirrorRecord;
+use goatq_metadata::decide::configs::{ConfigChange, ConfigOperation, IncrementalAlterConfigs};
+use goatq_metadata::image::{ConfigKind, ConfigResource};
+use goatq_metadata::record::MirrorRecord;
 use goatq_protocol::Uuid;
 use goatq_rpc::mirror::{MirrorError, PIN_PROPERTY, RISK};
 

@@ -12,8 +12,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytestring::ByteString;
-use goatq_controller::image::ProducerIdRanges;
-use goatq_controller::record::MirrorTopicRecord;
+use goatq_metadata::image::ProducerIdRanges;
+use goatq_metadata::record::MirrorTopicRecord;
 use goatq_partition::{Partition, Writer};
 use goatq_protocol::message::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic, PartitionData};
 use goatq_protocol::message::list_offsets::{EARLIEST_TIMESTAMP, LATEST_TIMESTAMP};

@@ -12,8 +12,8 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use futures_util::future::BoxFuture;
-use goatq_controller::decide::mirrors::{GapChange, Gaps, MirrorChange};
-use goatq_controller::image::MetadataImage;
+use goatq_metadata::decide::mirrors::{GapChange, Gaps, MirrorChange};
+use goatq_metadata::image::MetadataImage;
 use goatq_protocol::record::Batch;
 use goatq_protocol::{PartitionId, Uuid};
 use goatq_rpc::mirror::{MirrorError, PartitionReport};

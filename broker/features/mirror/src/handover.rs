@@ -4,8 +4,8 @@
 
 use std::collections::BTreeSet;
 
-use goatq_controller::decide::mirrors::{MirrorChange, SettingChange};
-use goatq_controller::image::{Acl, AclOperation, MetadataImage, ResourceType};
+use goatq_metadata::decide::mirrors::{MirrorChange, SettingChange};
+use goatq_metadata::image::{Acl, AclOperation, MetadataImage, ResourceType};
 use goatq_protocol::Uuid;
 use goatq_rpc::mirror::MirrorError;
 

@@ -6,7 +6,7 @@
 //! 1. A record in a mirrored log is the source's record at that offset.
 //! 2. Batches carry this cluster's leader epochs, and an epoch starts where its leader's log ended.
 //! 3. Only the mirror appends before promotion, and it never appends afterwards: promotion starts a new leader epoch.
-//! 4. No local producer has the id of a mirrored one ([`goatq_controller::image::ProducerIdRanges`]).
+//! 4. No local producer has the id of a mirrored one ([`goatq_metadata::image::ProducerIdRanges`]).
 //! 5. A copied group offset is not above the partition's high watermark.
 //! 6. Every leader of a promoted partition aborts the source's open transactions.
 //! 7. A leader records the offsets that the source deleted too early before its log passes them.
@@ -18,7 +18,7 @@
 //!
 //! | Part | Where |
 //! |---|---|
-//! | Metadata and its rules | `goatq_controller::decide::mirrors` |
+//! | Metadata and its rules | `goatq_metadata::decide::mirrors` |
 //! | Appends to a mirrored log | `mirrored` in `goatq-partition` |
 //! | The private request | `goatq_rpc::mirror`, and its handler in `goatq-api` |
 //! | Commands | `mirror` in `goatq-cli` |
@@ -66,10 +66,10 @@ use goatq_cluster::inter_broker::InterBrokerClient;
 use goatq_cluster::metadata::applied::AppliedMetadata;
 use goatq_config::{ConfiguredUsers, LiveConfig};
 use goatq_controller::Controller;
-use goatq_controller::decide::mirrors::reversal::Origin;
-use goatq_controller::decide::mirrors::{ChangeMirror, MirrorChange};
-use goatq_controller::image::MetadataImage;
-use goatq_controller::record::MirrorRecord;
+use goatq_metadata::decide::mirrors::reversal::Origin;
+use goatq_metadata::decide::mirrors::{ChangeMirror, MirrorChange};
+use goatq_metadata::image::MetadataImage;
+use goatq_metadata::record::MirrorRecord;
 use goatq_net::Transport;
 use goatq_net::reloads::Reloads;
 use goatq_partition::directories::Directories;

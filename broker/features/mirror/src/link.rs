@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
 use goatq_config::internal_topic::InternalTopic;
-use goatq_controller::decide::mirrors::{Gaps, MirrorChange};
-use goatq_controller::image::MetadataImage;
-use goatq_controller::record::{MirrorRecord, MirrorTopicRecord, StoppedPartition};
+use goatq_metadata::decide::mirrors::{Gaps, MirrorChange};
+use goatq_metadata::image::MetadataImage;
+use goatq_metadata::record::{MirrorRecord, MirrorTopicRecord, StoppedPartition};
 use goatq_protocol::{PartitionId, Uuid};
 use goatq_rpc::mirror::{Exported, MirrorError, MirrorState};
 use goatq_runtime::backoff::ExponentialBackoff;

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all, try_join_all};
 use goatq_config::schemas::TOPIC as SCHEMAS;
-use goatq_controller::decide::mirrors::MirrorChange;
-use goatq_controller::decide::mirrors::reversal::Circumstances;
+use goatq_metadata::decide::mirrors::MirrorChange;
+use goatq_metadata::decide::mirrors::reversal::Circumstances;
 use goatq_protocol::message::ListTransactionsRequest;
 use goatq_protocol::message::list_offsets::{EARLIEST_TIMESTAMP, LATEST_TIMESTAMP};
 use goatq_protocol::{ErrorCode, Uuid};

@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytestring::ByteString;
 use goatq_config::queue::{GroupQueue, TopicQueue, registry};
-use goatq_controller::decide::mirrors::copied_settings;
-use goatq_controller::image::{ConfigKind, ConfigResource, MetadataImage, TopicImage};
 use goatq_coordinator::share::state::ShareKey;
+use goatq_metadata::decide::mirrors::copied_settings;
+use goatq_metadata::image::{ConfigKind, ConfigResource, MetadataImage, TopicImage};
 use goatq_protocol::message::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
 use goatq_protocol::message::describe_share_group_offsets::{DescribeShareGroupOffsetsRequest, ShareOffsetsGroup};
 use goatq_protocol::{ErrorCode, Uuid};

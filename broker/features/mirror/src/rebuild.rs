@@ -6,9 +6,9 @@
 use std::collections::BTreeSet;
 
 use goatq_config::schemas::TOPIC as SCHEMAS;
-use goatq_controller::decide::mirrors::reversal::{Origin, promoted_mirrors};
-use goatq_controller::decide::mirrors::{SettingChange, copied_settings};
-use goatq_controller::image::{Acl, ConfigKind};
+use goatq_metadata::decide::mirrors::reversal::{Origin, promoted_mirrors};
+use goatq_metadata::decide::mirrors::{SettingChange, copied_settings};
+use goatq_metadata::image::{Acl, ConfigKind};
 use goatq_rpc::mirror::MirrorError;
 
 use crate::create::note;

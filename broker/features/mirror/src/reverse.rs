@@ -21,11 +21,11 @@ use std::sync::Arc;
 use bytestring::ByteString;
 use futures_util::future::BoxFuture;
 use goatq_config::schemas::TOPIC as SCHEMAS;
-use goatq_controller::decide::mirrors::reversal::{Origin, UNFINISHED, promoted_mirrors, unreadable_promotions};
-use goatq_controller::decide::mirrors::{CreateMirror, MirrorChange, copied_acls, copied_settings};
-use goatq_controller::format::Gate;
-use goatq_controller::image::{ConfigKind, ConfigResource, MetadataImage, TopicImage};
-use goatq_controller::record::{MirrorRecord, SourceProperty};
+use goatq_metadata::decide::mirrors::reversal::{Origin, UNFINISHED, promoted_mirrors, unreadable_promotions};
+use goatq_metadata::decide::mirrors::{CreateMirror, MirrorChange, copied_acls, copied_settings};
+use goatq_metadata::format::Gate;
+use goatq_metadata::image::{ConfigKind, ConfigResource, MetadataImage, TopicImage};
+use goatq_metadata::record::{MirrorRecord, SourceProperty};
 use goatq_protocol::ErrorCode;
 use goatq_rpc::inventory::StateKind;
 use goatq_rpc::mirror::{

@@ -7,7 +7,7 @@ use goatq_config::check::list_items;
 use goatq_config::key::{Key, Kind, Scope, Status};
 use goatq_config::layers::Source;
 use goatq_config::{describe, table};
-use goatq_controller::image::ConfigKind;
+use goatq_metadata::image::ConfigKind;
 use goatq_protocol::message::describe_configs::{
     DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResourceResult,
 };

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use goatq_config::internal_topic::InternalTopic;
 use goatq_config::schemas::TOPIC;
-use goatq_controller::image::{MetadataImage, ProducerIdRanges, TopicImage};
-use goatq_controller::record::MirrorRecord;
+use goatq_metadata::image::{MetadataImage, ProducerIdRanges, TopicImage};
+use goatq_metadata::record::MirrorRecord;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use goatq_protocol::record::BatchHeader;

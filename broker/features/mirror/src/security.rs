@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use goatq_auth::keyring::Keyring;
 use goatq_config::LiveConfig;
-use goatq_controller::record::MirrorRecord;
+use goatq_metadata::record::MirrorRecord;
 use goatq_net::credentials::{ClientSettings, Credentials};
 use goatq_net::reloads::{Name, Reloads};
 use goatq_protocol::ErrorCode;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytestring::ByteString;
-use goatq_controller::record::MirrorRecord;
+use goatq_metadata::record::MirrorRecord;
 use goatq_net::client::{Client, ClientError};
 use goatq_net::pool::{ConnectionPool, Resend};
 use goatq_net::{Transport, dialer};

@@ -5,8 +5,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
-use goatq_controller::image::MetadataImage;
-use goatq_controller::record::{MirrorRecord, MirrorTopicRecord};
+use goatq_metadata::image::MetadataImage;
+use goatq_metadata::record::{MirrorRecord, MirrorTopicRecord};
 use goatq_partition::Partition;
 use goatq_protocol::Uuid;
 use goatq_rpc::mirror::{

@@ -8,14 +8,14 @@ use goatq_config::schemas::TOPIC as SCHEMAS;
 use goatq_config::table::is_site_key;
 use goatq_config::tiering::is_tiering_key;
 use goatq_config::validator::TableValidator;
-use goatq_controller::decide::configs::{ConfigChange, ConfigOperation};
-use goatq_controller::decide::mirrors::MirrorChange;
-use goatq_controller::decide::partitions::MorePartitions;
-use goatq_controller::decide::topics::NewTopic;
-use goatq_controller::decide::{ConfigValidator, MAX_PARTITIONS_PER_REQUEST};
-use goatq_controller::durability::Durability;
-use goatq_controller::format::Gate;
-use goatq_controller::image::{ConfigKind, ConfigResource, MetadataImage};
+use goatq_metadata::decide::configs::{ConfigChange, ConfigOperation};
+use goatq_metadata::decide::mirrors::MirrorChange;
+use goatq_metadata::decide::partitions::MorePartitions;
+use goatq_metadata::decide::topics::NewTopic;
+use goatq_metadata::decide::{ConfigValidator, MAX_PARTITIONS_PER_REQUEST};
+use goatq_metadata::durability::Durability;
+use goatq_metadata::format::Gate;
+use goatq_metadata::image::{ConfigKind, ConfigResource, MetadataImage};
 use goatq_protocol::Uuid;
 use goatq_protocol::message::describe_configs::{
     DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResult,

@@ -17,7 +17,7 @@ use goatq_config::LiveConfig;
 use goatq_config::queue::{
     DEAD_LETTERS_ENABLE, DeadLetterConfig, DeadLetterPolicy, GroupQueue, accepts_dead_letters, registry,
 };
-use goatq_controller::image::{ConfigResource, MetadataImage};
+use goatq_metadata::image::{ConfigResource, MetadataImage};
 use goatq_partition::fetch::planner::Isolation;
 use goatq_partition::validate::{AppendTime, ValidationMode};
 use goatq_partition::{

@@ -46,10 +46,10 @@ use std::time::Duration;
 
 use bytestring::ByteString;
 use goatq_config::LiveConfig;
-use goatq_controller::image::MetadataImage;
-use goatq_controller::planted::Planted;
 use goatq_coordinator::runtime::machine::Now;
 use goatq_coordinator::share::state::ShareKey;
+use goatq_metadata::image::MetadataImage;
+use goatq_metadata::planted::Planted;
 use goatq_protocol::Uuid;
 use goatq_runtime::clock::Clock;
 use goatq_runtime::resources::{Pool, Resource, Resources};

@@ -7,9 +7,9 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use goatq_config::queue::{GroupQueue, registry};
-use goatq_controller::decide::undelete::is_in_grace;
-use goatq_controller::image::MetadataImage;
 use goatq_coordinator::share::error::ShareStateError;
+use goatq_metadata::decide::undelete::is_in_grace;
+use goatq_metadata::image::MetadataImage;
 use goatq_partition::queue::{Backlogs, Needed};
 use goatq_partition::{Partition, PartitionRegistry};
 use goatq_protocol::Uuid;

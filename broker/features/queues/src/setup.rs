@@ -11,10 +11,10 @@ use futures_util::{StreamExt, stream};
 use goatq_cluster::auto_create::AutoCreate;
 use goatq_config::internal_topic::InternalTopic;
 use goatq_config::queue::{GroupQueue, TopicQueue, registry};
-use goatq_controller::image::{MetadataImage, TopicImage};
 use goatq_coordinator::group::error::GroupError;
 use goatq_coordinator::group::share::request::{ShareGroupDescription, ShareGroupRequest, ShareGroupResponse};
 use goatq_coordinator::share::state::{ADDED_PARTITION_EPOCH, ShareKey, UNINITIALIZED_START_OFFSET};
+use goatq_metadata::image::{MetadataImage, TopicImage};
 use tokio::sync::Mutex;
 
 use super::Shares;

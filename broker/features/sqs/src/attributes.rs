@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use goatq_config::sqs;
-use goatq_controller::image::ConfigResource;
+use goatq_metadata::image::ConfigResource;
 use goatq_protocol::message::incremental_alter_configs::AlterableConfig;
 
 use crate::call::{Call, config};

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use goatq_api::relay::User;
-use goatq_controller::image::{AclOperation, ConfigKind, ConfigResource, ResourceType};
+use goatq_metadata::image::{AclOperation, ConfigKind, ConfigResource, ResourceType};
 use goatq_protocol::PartitionId;
 use goatq_protocol::client::ClientCodec;
 use goatq_protocol::message::incremental_alter_configs::{

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures_util::future::{join_all, try_join_all};
 use goatq_api::relay::User;
 use goatq_config::partitioner::partition_of_key;
-use goatq_controller::image::TopicImage;
+use goatq_metadata::image::TopicImage;
 use goatq_protocol::message::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use goatq_protocol::record::{
     BatchBuilder, BatchOptions, Compression, Limits, NewRecord, RecordView, memory_limit, split,

@@ -2,8 +2,8 @@
 
 use std::net::SocketAddr;
 
-use goatq_controller::decide::sqs::{SqsSubject, SwapSqsValue};
-use goatq_controller::image::MetadataImage;
+use goatq_metadata::decide::sqs::{SqsSubject, SwapSqsValue};
+use goatq_metadata::image::MetadataImage;
 use goatq_protocol::Uuid;
 use serde::{Deserialize, Serialize};
 

@@ -12,7 +12,7 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use goatq_api::relay::{Channel, User};
 use goatq_config::queue::headers::{self, DLQ_GROUP};
-use goatq_controller::image::{AclOperation, MetadataImage, ResourceType};
+use goatq_metadata::image::{AclOperation, MetadataImage, ResourceType};
 use goatq_protocol::Uuid;
 use goatq_protocol::record::{RecordHeader, RecordView};
 use goatq_rpc::queue_messages::{LockAction, MAX_RECORDS, ReceiveTerms};

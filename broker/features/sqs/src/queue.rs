@@ -8,8 +8,8 @@ use goatq_config::LiveConfig;
 use goatq_config::group::ShareRules;
 use goatq_config::queue::{GroupQueue, TopicQueue};
 use goatq_config::sqs::{self, SqsSettings};
-use goatq_controller::image::{ConfigResource, MetadataImage};
-use goatq_controller::topic_name;
+use goatq_metadata::image::{ConfigResource, MetadataImage};
+use goatq_metadata::topic_name;
 use goatq_protocol::Uuid;
 use parking_lot::Mutex;
 

@@ -3,7 +3,7 @@
 use goatq_config::queue::registry::{self, NO_DELIVERY_LIMIT};
 use goatq_config::queue::{COPY_RECORD, DEAD_LETTER_TOPIC, DEAD_LETTERS_ENABLE, accepts_dead_letters};
 use goatq_config::sqs::REDRIVE_ALLOW_POLICY;
-use goatq_controller::image::{ConfigResource, MetadataImage};
+use goatq_metadata::image::{ConfigResource, MetadataImage};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 

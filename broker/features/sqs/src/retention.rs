@@ -1,6 +1,6 @@
 //! The retention of a queue's topic follows its `MessageRetentionPeriod`. It only ever deletes finished messages.
 
-use goatq_controller::image::{AclOperation, ConfigResource, ResourceType};
+use goatq_metadata::image::{AclOperation, ConfigResource, ResourceType};
 use goatq_runtime::telemetry::log_limiter::log_limited;
 
 use crate::attributes::{Changes, TTL, set, to_configs};

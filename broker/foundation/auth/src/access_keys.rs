@@ -4,8 +4,8 @@
 
 use std::collections::BTreeMap;
 
-use goatq_controller::decide::sqs::{SqsSubject, SwapSqsValue};
-use goatq_controller::image::MetadataImage;
+use goatq_metadata::decide::sqs::{SqsSubject, SwapSqsValue};
+use goatq_metadata::image::MetadataImage;
 use serde::{Deserialize, Serialize};
 
 use crate::keyring::{Keyring, KeyringError, is_encrypted};

@@ -8,8 +8,8 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use bytestring::ByteString;
-use goatq_controller::image::ordered::OrderedMap;
-use goatq_controller::image::{Acl, AclOperation, AclsImage, PatternType, ResourceType};
+use goatq_metadata::image::ordered::OrderedMap;
+use goatq_metadata::image::{Acl, AclOperation, AclsImage, PatternType, ResourceType};
 use ipnet::IpNet;
 use parking_lot::RwLock;
 
@@ -300,7 +300,7 @@ mod tests {
     use AclOperation::{
         All, Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs, Read, Write,
     };
-    use goatq_controller::{image::MetadataImage, record::AclRecord, replay::replay};
+    use goatq_metadata::{image::MetadataImage, record::AclRecord, replay::replay};
     use proptest::collection::vec;
     use proptest::prelude::*;
 

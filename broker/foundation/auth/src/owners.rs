@@ -7,11 +7,11 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use goatq_controller::decide::owners::{DEAD_LETTER_OWNERS, MIRROR_OWNERS};
-use goatq_controller::image::AclOperation::{self, AlterConfigs, Create, Read, Write};
-use goatq_controller::image::MetadataImage;
-use goatq_controller::image::ResourceType::{self, Cluster, Group, Topic};
-use goatq_controller::record::MirrorRecord;
+use goatq_metadata::decide::owners::{DEAD_LETTER_OWNERS, MIRROR_OWNERS};
+use goatq_metadata::image::AclOperation::{self, AlterConfigs, Create, Read, Write};
+use goatq_metadata::image::MetadataImage;
+use goatq_metadata::image::ResourceType::{self, Cluster, Group, Topic};
+use goatq_metadata::record::MirrorRecord;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 

@@ -8,7 +8,7 @@
 //! The halves share a salt that starts with a marker. Every release, backup and mirror keeps a salt as it is, so pairs
 //! need no format level.
 
-use goatq_controller::image::MetadataImage;
+use goatq_metadata::image::MetadataImage;
 
 use super::mechanisms::SaslConfig;
 use super::scram::Hash;
@@ -69,7 +69,7 @@ fn risk_of_salts(salts: &[Vec<u8>], had_deletion: bool) -> Option<Risk> {
 
 #[cfg(test)]
 mod tests {
-    use goatq_controller::image::is_paired_credential;
+    use goatq_metadata::image::is_paired_credential;
 
     use super::*;
     use crate::scram::Credential;

@@ -16,7 +16,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytestring::ByteString;
-use goatq_controller::image::{ConfigKind, ConfigResource, ConfigsImage, MetadataImage};
+use goatq_metadata::image::{ConfigKind, ConfigResource, ConfigsImage, MetadataImage};
 use goatq_runtime::throttle::ThrottleConfig;
 use goatq_storage::timed_mutex::HoldTime;
 use parking_lot::{Mutex, RwLock};
@@ -290,7 +290,7 @@ struct Quota {
 
 #[cfg(test)]
 mod tests {
-    use goatq_controller::{record::ConfigRecord, replay::replay};
+    use goatq_metadata::{record::ConfigRecord, replay::replay};
     use goatq_runtime::throttle::UNLIMITED;
 
     use super::*;

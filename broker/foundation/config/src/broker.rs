@@ -9,8 +9,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use goatq_auth::SecurityConfig;
-use goatq_controller::balance::BalanceSettings;
-use goatq_controller::service::SilenceConfig;
+use goatq_metadata::balance::BalanceSettings;
+use goatq_metadata::silence::SilenceConfig;
 use goatq_runtime::throttle::ThrottleConfig;
 use goatq_text::host_port::HostPort;
 

@@ -7,8 +7,8 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use goatq_controller::balance::BalanceSettings;
-use goatq_controller::service::SilenceConfig;
+use goatq_metadata::balance::BalanceSettings;
+use goatq_metadata::silence::SilenceConfig;
 use goatq_runtime::throttle::{ThrottleConfig, UNLIMITED};
 
 use super::broker::{

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::net::IpAddr;
 
-pub use goatq_controller::image::SecurityProtocol;
+pub use goatq_metadata::image::SecurityProtocol;
 use goatq_text::host_port::HostPort;
 
 /// An error parsing a listener or the security protocol map.

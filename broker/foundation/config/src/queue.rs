@@ -9,9 +9,9 @@ mod tests;
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
-pub use goatq_controller::decide::owners::DEAD_LETTER_TOPIC;
-use goatq_controller::image::{ConfigKind, ConfigResource, MetadataImage};
-use goatq_controller::topic_name;
+pub use goatq_metadata::decide::owners::DEAD_LETTER_TOPIC;
+use goatq_metadata::image::{ConfigKind, ConfigResource, MetadataImage};
+use goatq_metadata::topic_name;
 
 use super::internal_topic::InternalTopic;
 use super::key::Key;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use goatq_controller::balance::{DRAIN, MAINTENANCE};
-use goatq_controller::image::{ConfigKind, ConfigResource, MetadataImage};
+use goatq_metadata::balance::{DRAIN, MAINTENANCE};
+use goatq_metadata::image::{ConfigKind, ConfigResource, MetadataImage};
 
 /// Names of the brokers' internal topics.
 pub const INTERNAL_TOPICS: [&str; 3] = ["__consumer_offsets", "__transaction_state", "__share_group_state"];

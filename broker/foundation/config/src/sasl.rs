@@ -11,7 +11,7 @@ use goatq_auth::mechanisms::{EnabledMechanism, SaslConfig, Verifier};
 use goatq_auth::scram::Hash;
 use goatq_auth::tokens::TokenConfig;
 use goatq_auth::{Mechanism, Secret};
-use goatq_controller::image::{ConfigKind, ConfigResource};
+use goatq_metadata::image::{ConfigKind, ConfigResource};
 use goatq_security::Properties;
 use goatq_security::sasl::SaslError;
 use goatq_security::sasl::gssapi::Acceptor;

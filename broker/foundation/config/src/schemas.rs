@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use goatq_controller::image::{ConfigResource, MetadataImage};
+use goatq_metadata::image::{ConfigResource, MetadataImage};
 
 use super::LiveConfig;
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use goatq_controller::image::MetadataImage;
+use goatq_metadata::image::MetadataImage;
 
 use super::queue::{GroupQueue, Values, registry};
 use super::{LiveConfig, table};

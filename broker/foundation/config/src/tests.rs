@@ -5,8 +5,8 @@ mod effect;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use goatq_controller::decide::ConfigValidator;
-use goatq_controller::image::{ConfigKind, ConfigResource};
+use goatq_metadata::decide::ConfigValidator;
+use goatq_metadata::image::{ConfigKind, ConfigResource};
 use goatq_storage::config::LogConfig;
 
 use super::key::Kind;

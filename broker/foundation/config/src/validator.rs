@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use goatq_auth::quotas::entity::Entity;
-use goatq_controller::capacity::Capacity;
-use goatq_controller::decide::{ConfigValidator, InvalidConfig};
-use goatq_controller::image::{ConfigKind, ConfigResource, MetadataImage};
+use goatq_metadata::capacity::Capacity;
+use goatq_metadata::decide::{ConfigValidator, InvalidConfig};
+use goatq_metadata::image::{ConfigKind, ConfigResource, MetadataImage};
 
 use super::group::streams::StreamsSettings;
 use super::key::{Key, Kind, Scope, Status};

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use goatq_controller::decide::backups::RecordBackup;
-use goatq_controller::image::{Acl, ConfigKind, ConfigResource};
+use goatq_metadata::decide::backups::RecordBackup;
+use goatq_metadata::image::{Acl, ConfigKind, ConfigResource};
 use goatq_protocol::Uuid;
 use goatq_protocol::wire::Message;
 use serde::{Deserialize, Serialize};

@@ -3,7 +3,7 @@
 //! Every match on [`StateKind`] is exhaustive, so a new kind needs an answer here and in `goatq cluster compare`. The
 //! tests of each procedure then fail until it carries what it claims to.
 
-use goatq_controller::image::{ConfigKind, ConfigResource};
+use goatq_metadata::image::{ConfigKind, ConfigResource};
 
 /// A kind of cluster state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -5,11 +5,11 @@ use std::fmt::Display;
 
 use bytes::Bytes;
 use bytestring::ByteString;
-use goatq_controller::decide::mirrors::reversal::Origin;
-use goatq_controller::decide::mirrors::{CreateMirror, Gaps, MirrorChangeError};
-use goatq_controller::image::{Acl, ConfigKind, ConfigResource};
-use goatq_controller::record::MirrorRecord;
-use goatq_controller::service::SubmitError;
+use goatq_metadata::SubmitError;
+use goatq_metadata::decide::mirrors::reversal::Origin;
+use goatq_metadata::decide::mirrors::{CreateMirror, Gaps, MirrorChangeError};
+use goatq_metadata::image::{Acl, ConfigKind, ConfigResource};
+use goatq_metadata::record::MirrorRecord;
 use goatq_protocol::wire::Message;
 use goatq_protocol::{ErrorCode, Uuid};
 use serde::de::DeserializeOwned;

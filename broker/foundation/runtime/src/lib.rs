@@ -15,4 +15,4 @@ pub mod telemetry;
 pub mod threads;
 pub mod throttle;
 
-pub use goatq_controller::backoff;
+pub use goatq_metadata::backoff;

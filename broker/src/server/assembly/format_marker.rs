@@ -5,9 +5,9 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use goatq_controller::format::Gate;
-use goatq_controller::format::{BASE_FORMAT_LEVEL, check_supported};
-use goatq_controller::image::SharedImage;
+use goatq_metadata::format::Gate;
+use goatq_metadata::format::{BASE_FORMAT_LEVEL, check_supported};
+use goatq_metadata::image::SharedImage;
 use goatq_runtime::threads::offload::Offload;
 use goatq_storage::io::{Disk, read_small_file, replace_file};
 use goatq_storage::log_dir::LogDir;

@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use goatq_config::queue::GroupQueue;
 use goatq_controller::Controller;
-use goatq_controller::format::{Gate, MIN_FORMAT_LEVEL};
-use goatq_controller::image::{ConfigKind, MetadataImage};
 use goatq_controller::migration::{Obstacle, Obstacles};
+use goatq_metadata::format::{Gate, MIN_FORMAT_LEVEL};
+use goatq_metadata::image::{ConfigKind, MetadataImage};
 use goatq_runtime::telemetry::health::{FORMAT_CHECK, Health, Problem};
 
 use super::error::StartError;

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use goatq_config::BrokerConfig;
 use goatq_controller::raft::quorum_state::FILE_NAME as QUORUM_STATE;
-use goatq_controller::topic_name::METADATA_TOPIC;
+use goatq_metadata::topic_name::METADATA_TOPIC;
 use goatq_storage::io::{Disk, Entry};
 use goatq_storage::log_dir::{CLUSTER_METADATA_DIR, LogDir, LogDirError, parse_partition_dir};
 

@@ -8,10 +8,10 @@ use anyhow::{Context, bail, ensure};
 use goatq_cluster::dialer::NodeDialer;
 use goatq_cluster::quorum::transport::Peers;
 use goatq_config::LiveConfig;
-use goatq_controller::durability::{ALL_SYNCS, Durability, Marks};
-use goatq_controller::entropy::Entropy;
-use goatq_controller::image::{ConfigResource, MetadataImage, TopicImage};
 use goatq_controller::recovery::{LocalReplica, PartitionOutcome, PeerState, RecoveryPlan, Survivor};
+use goatq_metadata::durability::{ALL_SYNCS, Durability, Marks};
+use goatq_metadata::entropy::Entropy;
+use goatq_metadata::image::{ConfigResource, MetadataImage, TopicImage};
 use goatq_partition::directories::recovery_thread_count;
 use goatq_partition::replication::log_end::is_eligible;
 use goatq_protocol::Uuid;
@@ -320,8 +320,8 @@ fn describe_partitions(image: &MetadataImage, plan: &RecoveryPlan, remains: &Rem
 
 #[cfg(test)]
 mod tests {
-    use goatq_controller::record::{PartitionRecord, TopicRecord};
-    use goatq_controller::replay::replay;
+    use goatq_metadata::record::{PartitionRecord, TopicRecord};
+    use goatq_metadata::replay::replay;
 
     use super::*;
 

@@ -9,8 +9,8 @@ use goatq_auth::keyring::KEYS;
 use goatq_auth::owners::Owner;
 use goatq_cluster::metadata::applied::AppliedMetadata;
 use goatq_config::{LiveConfig, table};
-use goatq_controller::decide::unreadable_annotations;
-use goatq_controller::image::{ConfigResource, MetadataImage};
+use goatq_metadata::decide::unreadable_annotations;
+use goatq_metadata::image::{ConfigResource, MetadataImage};
 use goatq_runtime::telemetry::health::Problem;
 use goatq_sqs::unreadable_move_tasks;
 

@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use goatq_config::{BrokerConfig, LiveConfig};
-use goatq_controller::decide::brokers::IncarnationHistory;
-use goatq_controller::entropy::Entropy;
+use goatq_metadata::decide::brokers::IncarnationHistory;
+use goatq_metadata::entropy::Entropy;
 use goatq_storage::commit::journal::JournalLimits;
 use goatq_storage::config::CacheLimits;
 use goatq_storage::health::Reserve;

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use goatq_controller::Controller;
-use goatq_controller::decide::settings::{FileSettings, Role, SETTINGS};
-use goatq_controller::service::SubmitError;
+use goatq_metadata::SubmitError;
+use goatq_metadata::decide::settings::{FileSettings, Role, SETTINGS};
 use goatq_runtime::backoff::ExponentialBackoff;
 use tokio::time::sleep;
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use goatq_config::Settings;
 use goatq_config::machine::Machine;
 use goatq_config::settings::{Entry, Origin};
-use goatq_controller::format::LATEST_FORMAT_LEVEL;
+use goatq_metadata::format::LATEST_FORMAT_LEVEL;
 use goatq_net::Transport;
 use goatq_runtime::clock::{Clock, SystemClock};
 use goatq_runtime::telemetry::loggers::Loggers;

@@ -6,7 +6,7 @@ use goatq_cluster::metadata::applied::AppliedMetadata;
 use goatq_cluster::tiering::{DiskIdentity, Tiering, TieringState};
 use goatq_config::LiveConfig;
 use goatq_controller::Controller;
-use goatq_controller::entropy::Entropy;
+use goatq_metadata::entropy::Entropy;
 use goatq_objects::Bucket;
 use goatq_partition::PartitionRegistry;
 use goatq_partition::directories::Directories;

@@ -4,7 +4,7 @@ use axum::response::Response;
 use goatq_api::relay::User;
 use goatq_auth::authorizer::CLUSTER;
 use goatq_config::schemas::SUBJECT_ACL_PREFIX;
-use goatq_controller::image::{AclOperation, ResourceType};
+use goatq_metadata::image::{AclOperation, ResourceType};
 use serde::Deserialize;
 
 use super::call::{Call, invalid, json};

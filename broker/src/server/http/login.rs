@@ -13,7 +13,7 @@ use goatq_auth::audit::Actor;
 use goatq_auth::login::Login;
 use goatq_auth::users;
 use goatq_config::http::{HTTP_LISTENER, HttpConfig};
-use goatq_controller::image::{MetadataImage, SecurityProtocol};
+use goatq_metadata::image::{MetadataImage, SecurityProtocol};
 use goatq_node::Node;
 use goatq_protocol::ErrorCode;
 use parking_lot::Mutex;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use goatq_controller::decide::backups::backup_series;
+use goatq_metadata::decide::backups::backup_series;
 use goatq_runtime::telemetry::metrics::encode::Metric;
 use prometheus_client::encoding::DescriptorEncoder;
 

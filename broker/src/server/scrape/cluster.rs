@@ -5,7 +5,7 @@
 
 use std::fmt;
 
-use goatq_controller::image::BrokerImage;
+use goatq_metadata::image::BrokerImage;
 use goatq_runtime::telemetry::metrics::encode::Metric;
 use goatq_text::host_port::HostPort;
 use prometheus_client::encoding::DescriptorEncoder;

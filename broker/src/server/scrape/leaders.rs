@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join, join_all};
-use goatq_controller::image::MetadataImage;
+use goatq_metadata::image::MetadataImage;
 use goatq_node::Node;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::PartitionId;

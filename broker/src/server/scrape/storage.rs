@@ -3,7 +3,7 @@
 use std::fmt;
 use std::path::Path;
 
-use goatq_controller::format::LATEST_FORMAT_LEVEL;
+use goatq_metadata::format::LATEST_FORMAT_LEVEL;
 use goatq_partition::Partition;
 use goatq_runtime::telemetry::metrics::encode::Metric;
 use prometheus_client::encoding::DescriptorEncoder;

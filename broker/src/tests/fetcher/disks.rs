@@ -1,6 +1,6 @@
 //! Leaders and followers whose disks are full or stalled.
 
-use goatq_controller::decide::topics::{CreateTopics, ManualAssignment, NewTopic};
+use goatq_metadata::decide::topics::{CreateTopics, ManualAssignment, NewTopic};
 use goatq_runtime::clock::Clock;
 use goatq_storage::io::sim::SimDisk;
 

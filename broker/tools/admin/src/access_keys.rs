@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use goatq_controller::format::Gate;
+use goatq_metadata::format::Gate;
 use goatq_rpc::access_keys::{
     AccessKeysRequest, AccessKeysResponse, CREATE, DescribedKey, ENCRYPT, LIST, REVOKE, VERSION,
 };

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
-use goatq_controller::format::Gate;
+use goatq_metadata::format::Gate;
 use goatq_rpc::queue_backlog::{PREVIEW, PURGE, ProposedConfig, QueueBacklogRequest, QueueBacklogResponse, VERSION};
 
 use super::error::check_partition;

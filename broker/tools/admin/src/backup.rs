@@ -35,7 +35,7 @@ mod tests;
 use std::cell::Cell;
 use std::fmt::Display;
 
-use goatq_controller::image::ConfigKind;
+use goatq_metadata::image::ConfigKind;
 use goatq_objects::ObjectError;
 use goatq_protocol::Uuid;
 use goatq_rpc::backup::Settings;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytestring::ByteString;
 use futures_util::future::LocalBoxFuture;
-use goatq_controller::durability::Durability;
+use goatq_metadata::durability::Durability;
 use goatq_protocol::message::describe_configs::{DescribeConfigsResource, DescribeConfigsResult};
 use goatq_protocol::message::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
 use goatq_protocol::message::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};

@@ -15,9 +15,9 @@ use std::time::Duration;
 
 use futures_util::future::LocalBoxFuture;
 use goatq_config::schemas;
-use goatq_controller::balance::LEADER_RACK;
-use goatq_controller::decide::settings::NODE_SETTINGS_KEY;
-use goatq_controller::format::Gate;
+use goatq_metadata::balance::LEADER_RACK;
+use goatq_metadata::decide::settings::NODE_SETTINGS_KEY;
+use goatq_metadata::format::Gate;
 use goatq_net::certificates::CERTIFICATE_EXPIRY;
 use goatq_protocol::message::{DescribeConfigsRequest, DescribeLogDirsRequest};
 use goatq_rpc::describe_tiering::{self, DescribeTieringRequest};

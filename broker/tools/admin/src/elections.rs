@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use goatq_controller::decide::MAX_PARTITIONS_PER_REQUEST;
-use goatq_controller::election;
-use goatq_controller::image::{NO_LEADER, PartitionImage};
+use goatq_metadata::decide::MAX_PARTITIONS_PER_REQUEST;
+use goatq_metadata::election;
+use goatq_metadata::image::{NO_LEADER, PartitionImage};
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::describe_topic_partitions::{
     DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponsePartition, TopicRequest,

@@ -1,6 +1,6 @@
 //! The cluster's format level (docs/operate/upgrades.md).
 
-use goatq_controller::format::{BASE_FORMAT_LEVEL, FORMAT_FEATURE};
+use goatq_metadata::format::{BASE_FORMAT_LEVEL, FORMAT_FEATURE};
 use goatq_protocol::ApiKey;
 use goatq_protocol::message::update_features::FeatureUpdateKey;
 use goatq_protocol::message::{ApiVersionsRequest, UpdateFeaturesRequest};

@@ -1,6 +1,6 @@
 //! Mirrors of other clusters (docs/start/migration.md).
 
-use goatq_controller::format::Gate;
+use goatq_metadata::format::Gate;
 use goatq_protocol::ErrorCode;
 use goatq_rpc::mirror::{MirrorCall, MirrorError, MirrorStatus, VERSION};
 use serde::de::DeserializeOwned;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use goatq_controller::balance::{
+use goatq_metadata::balance::{
     BrokerLoad, DRAIN, LEADER_RACK, LeaderRacks, Load, MAINTENANCE, PartitionLoad, PlacementStatus, ReplicaChange,
 };
 use goatq_protocol::message::AlterReplicaLogDirsRequest;
@@ -208,7 +208,7 @@ pub fn plan_replication_factor(load: &Load, topic: &str, factor: usize) -> Resul
 
 #[cfg(test)]
 mod tests {
-    use goatq_controller::balance::{Goals, Limits, plan};
+    use goatq_metadata::balance::{Goals, Limits, plan};
 
     use super::*;
     use crate::topics::Partition;

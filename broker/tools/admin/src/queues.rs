@@ -1,7 +1,7 @@
 //! The figures of work queues (docs/use/queues.md).
 
 use super::{Admin, AdminError, ErrorKind, Result, check};
-use goatq_controller::format::Gate;
+use goatq_metadata::format::Gate;
 pub(crate) use goatq_rpc::describe_queues::QueuePartition;
 use goatq_rpc::describe_queues::{DescribeQueuesRequest, VERSION as DESCRIBE_QUEUES};
 

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::{LocalBoxFuture, join_all};
-use goatq_controller::balance::Load;
-use goatq_controller::balance::defaults::TOPIC_KEYS;
-use goatq_controller::balance::safeguards::{BrokerProfile, Safeguards};
+use goatq_metadata::balance::Load;
+use goatq_metadata::balance::defaults::TOPIC_KEYS;
+use goatq_metadata::balance::safeguards::{BrokerProfile, Safeguards};
 use serde::Deserialize;
 
 use super::configs::{MAX_TOPICS_PER_REQUEST, Resource, describe_request, entries};

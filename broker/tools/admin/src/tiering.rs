@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::slice;
 
-use goatq_controller::format::Gate;
+use goatq_metadata::format::Gate;
 use goatq_rpc::tiered_store::{CLAIM, SIZES, TieredStoreRequest, VERSION};
 
 use super::topics::{Topic, by_leader};

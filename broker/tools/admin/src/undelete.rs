@@ -2,9 +2,9 @@
 
 use std::slice;
 
-use goatq_controller::balance::PartitionLoad;
-use goatq_controller::format::Gate;
-use goatq_controller::topic_name::hidden;
+use goatq_metadata::balance::PartitionLoad;
+use goatq_metadata::format::Gate;
+use goatq_metadata::topic_name::hidden;
 use goatq_protocol::{ErrorCode, Uuid};
 use goatq_rpc::undelete::{DeletedTopic, LIST, PURGE, UNDELETE, UndeleteRequest, VERSION};
 

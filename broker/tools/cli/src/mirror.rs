@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use anyhow::Context;
 use clap::{Args, Subcommand};
-use goatq_controller::decide::mirrors::CreateMirror;
-use goatq_controller::record::{MirrorRecord, SourceProperty};
+use goatq_metadata::decide::mirrors::CreateMirror;
+use goatq_metadata::record::{MirrorRecord, SourceProperty};
 use goatq_protocol::ErrorCode;
 use goatq_rpc::mirror::{
     COPY_PROPERTY, Difference, MirrorCall, MirrorState, MirrorStatus, PIN_PROPERTY, PartitionStatus, Promote,

@@ -1,11 +1,11 @@
 //! Hides the secrets of an entry, for output that people pass on.
 
 use bytes::{Bytes, BytesMut};
+use goatq_metadata::decide::subjects::holds_secrets;
+use goatq_metadata::image::ConfigKind;
+use goatq_metadata::record::MetadataRecord;
 
 use super::{EntryData, decode_data, encode_data};
-use crate::decide::subjects::holds_secrets;
-use crate::image::ConfigKind;
-use crate::record::MetadataRecord;
 
 const HIDDEN: &str = "[hidden]";
 
@@ -36,8 +36,9 @@ pub fn hide_secrets(value: &Bytes, is_sensitive: impl Fn(ConfigKind, &str) -> bo
 
 #[cfg(test)]
 mod tests {
+    use goatq_metadata::record::{ConfigRecord, MirrorRecord, SourceProperty, annotation};
+
     use super::*;
-    use crate::record::{ConfigRecord, MirrorRecord, SourceProperty, annotation};
 
     fn entry(secret: &str) -> Bytes {
         let config = |key: &str, value: &str| {

@@ -1,12 +1,10 @@
+use goatq_metadata::image::{ConfigResource, Endpoint, PartitionImage, TopicImage};
+use goatq_protocol::Uuid;
 use goatq_storage::io::sim::SimDisk;
 use proptest::prelude::*;
 
 use super::*;
-use crate::{
-    image::{ConfigResource, Endpoint, PartitionImage, TopicImage},
-    raft::{Membership, QuorumNode},
-};
-use goatq_protocol::Uuid;
+use crate::raft::{Membership, QuorumNode};
 
 fn content(topics: u32) -> SnapshotContent {
     let mut image =

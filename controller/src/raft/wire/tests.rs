@@ -1,13 +1,11 @@
 use std::time::Duration;
 
+use goatq_metadata::SubmitError;
 use openraft::EntryPayload;
 use proptest::prelude::*;
 
 use super::*;
-use crate::{
-    raft::{EntryData, Membership, QuorumNode},
-    service::SubmitError,
-};
+use crate::raft::{EntryData, Membership, QuorumNode};
 
 fn entry(term: u64, index: u64, payload: super::super::Payload) -> super::super::Entry {
     super::super::Entry { log_id: log_id(term, index), payload }

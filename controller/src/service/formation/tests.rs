@@ -1,5 +1,7 @@
 use std::{path::PathBuf, sync::Arc};
 
+use goatq_metadata::decide::{ConfigValidator, InvalidConfig};
+use goatq_metadata::image::{ConfigKind, ConfigResource};
 use goatq_protocol::Uuid;
 use goatq_storage::commit::group_commit::GroupCommit;
 use goatq_storage::config::CacheLimits;
@@ -8,8 +10,6 @@ use goatq_storage::io::{Disk, sim::SimDisk};
 use goatq_storage::log::LogResources;
 
 use super::*;
-use crate::decide::{ConfigValidator, InvalidConfig};
-use crate::image::{ConfigKind, ConfigResource};
 use crate::raft::network::NoTransport;
 use crate::service::{ClusterConfig, LocalNode, MetadataStorage};
 

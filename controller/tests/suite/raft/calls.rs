@@ -4,13 +4,16 @@ use std::{collections::BTreeSet, time::Duration};
 
 use goatq_controller::{
     Controller,
+    liveness::{BrokerHeartbeat, HeartbeatOutcome},
+    service::{ClusterConfig, QuorumNode},
+};
+use goatq_metadata::SubmitError;
+use goatq_metadata::{
     decide::{
         brokers::RegisterBroker,
         topics::{CreateTopics, NewTopic},
     },
     image::{ConfigResource, PartitionImage},
-    liveness::{BrokerHeartbeat, HeartbeatOutcome},
-    service::{ClusterConfig, QuorumNode, SubmitError},
 };
 use goatq_protocol::Uuid;
 use goatq_storage::io::sim::SimDisk;
@@ -137,7 +140,7 @@ fn register(id: i32) -> RegisterBroker {
         replaces: None,
         endpoints: Vec::new(),
         rack: None,
-        features: goatq_controller::feature::SupportedFeatures::current()
+        features: goatq_metadata::feature::SupportedFeatures::current()
             .iter()
             .map(|(name, range)| (name.clone(), (range.min, range.max)))
             .collect(),

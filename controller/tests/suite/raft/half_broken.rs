@@ -2,10 +2,8 @@
 
 use std::time::Duration;
 
-use goatq_controller::{
-    decide::topics::{CreateTopics, NewTopic},
-    service::BrokerReport,
-};
+use goatq_controller::service::BrokerReport;
+use goatq_metadata::decide::topics::{CreateTopics, NewTopic};
 use tokio::time::{sleep, timeout};
 
 use crate::raft::{

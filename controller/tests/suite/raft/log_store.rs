@@ -3,16 +3,14 @@
 
 use std::{path::PathBuf, sync::Arc, sync::atomic::AtomicU64, sync::atomic::Ordering};
 
-use goatq_controller::{
-    image::SharedImage,
-    raft::{
-        MetadataRaft,
-        log_store::{LogStore, directory},
-        network::Members,
-        snapshot::SnapshotStore,
-        state_machine::StateMachine,
-    },
+use goatq_controller::raft::{
+    MetadataRaft,
+    log_store::{LogStore, directory},
+    network::Members,
+    snapshot::SnapshotStore,
+    state_machine::StateMachine,
 };
+use goatq_metadata::image::SharedImage;
 use goatq_storage::io::{Disk, blocking::BlockingDisk, sim::SimDisk};
 use openraft::{
     StorageError,

@@ -2,14 +2,13 @@
 
 use std::time::Duration;
 
-use goatq_controller::{
-    Controller,
+use goatq_controller::{Controller, liveness::BrokerHeartbeat};
+use goatq_metadata::{
     decide::{
         brokers::RegisterBroker,
         topics::{CreateTopics, NewTopic},
     },
     feature::SupportedFeatures,
-    liveness::BrokerHeartbeat,
 };
 use goatq_protocol::Uuid;
 use tokio::time::Instant;

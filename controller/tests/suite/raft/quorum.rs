@@ -11,13 +11,16 @@ use std::{
 use crate::raft::support::{AnyConfig, directory_id, sim_storage};
 use goatq_controller::{
     Controller,
-    decide::configs::AlterConfigs,
-    image::{ConfigResource, Endpoint},
     raft::{
         Entry,
         network::{Loss, LossListener, QuorumReply, QuorumRequest, QuorumTransport, TransportError},
     },
-    service::{ClusterConfig, QuorumNode, QuorumTiming, StartError, SubmitError},
+    service::{ClusterConfig, QuorumNode, QuorumTiming, StartError},
+};
+use goatq_metadata::SubmitError;
+use goatq_metadata::{
+    decide::configs::AlterConfigs,
+    image::{ConfigResource, Endpoint},
 };
 use goatq_protocol::Uuid;
 use goatq_storage::io::sim::SimDisk;

@@ -5,6 +5,10 @@ use std::{collections::BTreeMap, path::Path, time::Duration};
 use crate::raft::support::{self, single, start_alone};
 use goatq_controller::{
     Controller,
+    service::{ClusterConfig, QuorumTiming, StartError},
+};
+use goatq_metadata::SubmitError;
+use goatq_metadata::{
     decide::{
         brokers::RegisterBroker,
         configs::{AlterConfigs, AlterConfigsResponse},
@@ -13,7 +17,6 @@ use goatq_controller::{
     },
     feature::SupportedFeatures,
     image::{ConfigResource, Endpoint, MetadataDelta, MetadataImage},
-    service::{ClusterConfig, QuorumTiming, StartError, SubmitError},
 };
 use goatq_protocol::Uuid;
 use goatq_storage::health::POISON_MARKER;

@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
-use goatq_controller::{
-    decide::topics::{CreateTopics, NewTopic},
-    liveness::BrokerHeartbeat,
-    service::{SilenceConfig, SubmitError},
-};
+use goatq_controller::liveness::BrokerHeartbeat;
+use goatq_metadata::SubmitError;
+use goatq_metadata::decide::topics::{CreateTopics, NewTopic};
+use goatq_metadata::silence::SilenceConfig;
 use tokio::time::{sleep, timeout};
 
 use crate::raft::{

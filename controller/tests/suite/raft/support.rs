@@ -3,10 +3,12 @@
 use std::{path::PathBuf, sync::Arc};
 
 use goatq_controller::{
-    decide::{ConfigValidator, InvalidConfig},
-    image::{ConfigKind, ConfigResource},
     raft::network::NoTransport,
     service::{ClusterConfig, Controller, LocalNode, MetadataStorage, StartError},
+};
+use goatq_metadata::{
+    decide::{ConfigValidator, InvalidConfig},
+    image::{ConfigKind, ConfigResource},
 };
 use goatq_protocol::Uuid;
 use goatq_storage::commit::group_commit::GroupCommit;

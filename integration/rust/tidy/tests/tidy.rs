@@ -31,26 +31,25 @@ const TOP_LEVEL: &[&str] = &[
 /// Generated directories that git ignores.
 const GENERATED: &[&str] = &["target", "goatq-data", "node_modules", "corpus", "artifacts", "__pycache__"];
 
-/// The workspace crates that each crate may depend on: protocol <- storage <- controller <- broker <- simulator.
+/// The workspace crates that each crate may depend on: protocol <- storage <- controller <- broker. The
+/// simulator may use all.
 const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("protocol", &["goatq-protocol-derive"]),
     ("protocol/derive", &[]),
-    ("protocol/security", &["goatq-protocol"]),
-    ("storage", &["goatq-protocol"]),
-    ("controller", &["goatq-protocol", "goatq-storage"]),
+    ("protocol/text", &[]),
+    ("protocol/security", &["goatq-protocol", "goatq-text"]),
+    ("storage", &["goatq-protocol", "goatq-text", "goatq-storage"]),
+    ("controller/metadata", &["goatq-protocol"]),
+    ("controller", &["goatq-protocol", "goatq-storage", "goatq-metadata"]),
     (
         "integration/rust/nodes",
-        &["goatq-protocol", "goatq-security", "goatq-controller", "goatq-launcher", "goatq-traffic"],
+        &["goatq-protocol", "goatq-security", "goatq-metadata", "goatq-controller", "goatq-launcher", "goatq-traffic"],
     ),
     ("integration/rust/differential", &["goatq-protocol", "goatq-launcher"]),
     ("integration/support/rust-launcher", &["goatq-protocol"]),
-    (
-        "integration/sim",
-        &["goatq-protocol", "goatq-storage", "goatq-controller", "goatq-broker", "goatq-runtime", "goatq-traffic"],
-    ),
     ("integration/rust/tidy", &[]),
     ("integration/support/traffic", &["goatq-protocol"]),
-    ("perf", &["goatq-protocol", "goatq-security"]),
+    ("perf", &["goatq-protocol", "goatq-text", "goatq-security"]),
 ];
 
 /// The broker's crates, each with the others that it may use (broker/README.md). It may also use what those use.
@@ -77,31 +76,37 @@ const BROKER_CRATES: &[(&str, &[&str])] = &[
     ("cli", &["admin"]),
     ("broker", &["sqs", "cli", "commit"]),
 ];
+/// The folders of `broker/` that hold those crates.
+const BROKER_GROUPS: [&str; 4] = ["foundation", "core", "features", "tools"];
+/// The lowest crate that may wait for Raft to compile. Those below it need only the metadata.
+const FIRST_WITH_QUORUM: &str = "cluster";
 const MAX_BROKER_CRATE_LINES: usize = 20_000;
 
 /// Modules of pure logic: synchronous, with no clock, randomness, files, sockets or tasks.
 const PURE: &[&str] = &[
     "protocol/src",
+    "protocol/text/src",
     "storage/src/segment/index",
     "storage/src/producer",
-    "controller/src/image",
-    "controller/src/decide",
-    "controller/src/placement.rs",
-    "controller/src/durability.rs",
-    "controller/src/election",
-    "controller/src/election.rs",
+    "controller/metadata/src/image",
+    "controller/metadata/src/decide",
+    "controller/metadata/src/placement.rs",
+    "controller/metadata/src/durability.rs",
+    "controller/metadata/src/election",
+    "controller/metadata/src/election.rs",
+    "controller/metadata/src/record.rs",
+    "controller/metadata/src/backoff.rs",
+    "controller/metadata/src/stall.rs",
     "controller/src/links",
+    "controller/src/migration.rs",
     "controller/src/liveness.rs",
     "controller/src/raft/admission.rs",
     "controller/src/raft/history.rs",
     "controller/src/raft/pieces.rs",
     "controller/src/recovery/plan.rs",
-    "controller/src/record.rs",
     "controller/src/addresses.rs",
-    "controller/src/backoff.rs",
     "controller/src/readiness.rs",
     "controller/src/silence.rs",
-    "controller/src/stall.rs",
     "controller/src/stops.rs",
     "broker/features/schema/src",
     "broker/features/registry/src",
@@ -238,15 +243,24 @@ fn may_use(user: &str, used: &str) -> bool {
 /// The compiler checks imports against the manifests, and this test checks the manifests.
 #[test]
 fn broker_crates_are_layered_and_small() {
-    let folders = std::fs::read_dir(root().join("broker/crates")).unwrap();
-    assert_eq!(folders.count() + 1, BROKER_CRATES.len(), "list each crate in BROKER_CRATES");
+    let mut folders = BTreeMap::from([("broker".to_owned(), "broker".to_owned())]);
+    for group in BROKER_GROUPS {
+        for entry in std::fs::read_dir(root().join("broker").join(group)).unwrap() {
+            let name = entry.unwrap().file_name().into_string().unwrap();
+            folders.insert(name.clone(), format!("broker/{group}/{name}"));
+        }
+    }
+    assert_eq!(folders.len(), BROKER_CRATES.len(), "list each crate in BROKER_CRATES");
     let (sources, mut problems) = (sources(), Vec::new());
     for (name, _) in BROKER_CRATES {
-        let folder = if *name == "broker" { "broker".to_owned() } else { format!("broker/crates/{name}") };
-        let manifest = std::fs::read_to_string(root().join(&folder).join("Cargo.toml")).unwrap();
+        let folder = &folders[*name];
+        let manifest = std::fs::read_to_string(root().join(folder).join("Cargo.toml")).unwrap();
         let used = manifest.lines().filter_map(|line| line.strip_prefix("goatq-")?.split(['.', ' ', '=']).next());
-        let is_allowed =
-            |used: &str| ["protocol", "security", "storage", "controller"].contains(&used) || may_use(name, used);
+        let is_allowed = |used: &str| match used {
+            "protocol" | "text" | "security" | "storage" | "metadata" => true,
+            "controller" => *name == FIRST_WITH_QUORUM || may_use(name, FIRST_WITH_QUORUM),
+            _ => may_use(name, used),
+        };
         problems.extend(used.filter(|used| !is_allowed(used)).map(|used| format!("{name} uses {used}")));
         let own = sources.iter().filter(|(file, _)| file.starts_with(&format!("{folder}/src/")));
         let lines: usize = own.map(|(_, text)| text.lines().count()).sum();

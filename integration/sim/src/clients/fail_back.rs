@@ -4,8 +4,8 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use goatq_controller::decide::mirrors::CreateMirror;
-use goatq_controller::record::MirrorRecord;
+use goatq_metadata::decide::mirrors::CreateMirror;
+use goatq_metadata::record::MirrorRecord;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::alter_user_scram_credentials::{
     AlterUserScramCredentialsRequest, ScramCredentialDeletion, ScramCredentialUpsertion,

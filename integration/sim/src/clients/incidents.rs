@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{LocalBoxFuture, join_all};
-use goatq_controller::image::MetadataImage;
+use goatq_metadata::image::MetadataImage;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::create_topics::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
 use goatq_protocol::message::incremental_alter_configs::{

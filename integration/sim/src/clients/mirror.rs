@@ -5,8 +5,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use goatq_controller::decide::mirrors::CreateMirror;
-use goatq_controller::record::{MirrorRecord, SourceProperty};
+use goatq_metadata::decide::mirrors::CreateMirror;
+use goatq_metadata::record::{MirrorRecord, SourceProperty};
 use goatq_protocol::message::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use goatq_protocol::record::{BatchBuilder, BatchOptions, NewRecord};
 use goatq_protocol::wire::Message;

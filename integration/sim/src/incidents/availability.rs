@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use goatq_controller::image::PartitionImage;
+use goatq_metadata::image::PartitionImage;
 use goatq_traffic::history::{History, PartitionKey};
 
 use super::cluster::{Cluster, Condition};

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use goatq_controller::image::{MetadataImage, PartitionImage};
+use goatq_metadata::image::{MetadataImage, PartitionImage};
 use goatq_traffic::history::{History, PartitionKey};
 
 use super::cluster::Cluster;

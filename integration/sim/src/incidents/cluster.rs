@@ -5,7 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use goatq_controller::image::{MetadataImage, PartitionImage};
+use goatq_metadata::image::{MetadataImage, PartitionImage};
 use goatq_partition::Partition;
 use goatq_traffic::history::PartitionKey;
 use parking_lot::Mutex;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use goatq_controller::Controller;
-use goatq_controller::image::MetadataImage;
+use goatq_metadata::image::MetadataImage;
 
 use super::layout::Layout;
 use super::plan::Step::*;

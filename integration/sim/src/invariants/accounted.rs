@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use goatq_controller::image::ConfigResource;
+use goatq_metadata::image::ConfigResource;
 
 use super::{Invariant, NodeView};
 use crate::clients::combined::configs::RETENTION;

@@ -7,8 +7,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use goatq_controller::durability::{Durability, Marks};
-use goatq_controller::image::MetadataImage;
+use goatq_metadata::durability::{Durability, Marks};
+use goatq_metadata::image::MetadataImage;
 use goatq_partition::Partition;
 use goatq_protocol::Uuid;
 

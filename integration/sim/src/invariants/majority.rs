@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
-use goatq_controller::image::{MetadataImage, PartitionImage};
+use goatq_metadata::image::{MetadataImage, PartitionImage};
 use goatq_partition::Partition;
 use goatq_protocol::Uuid;
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use goatq_controller::image::MetadataImage;
+use goatq_metadata::image::MetadataImage;
 
 use super::{Invariant, NodeView};
 

@@ -2,7 +2,7 @@
 //!
 //! Half of the runs form their cluster below that level.
 
-use goatq_controller::format::MIN_FORMAT_LEVEL;
+use goatq_metadata::format::MIN_FORMAT_LEVEL;
 
 use super::{Invariant, NodeView};
 

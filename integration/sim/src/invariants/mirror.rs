@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use goatq_controller::image::ProducerIdRanges;
+use goatq_metadata::image::ProducerIdRanges;
 use goatq_traffic::checks::{Replica, Replicas, StoredRecord, TxnRole};
 use goatq_traffic::history::PartitionKey;
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use goatq_controller::image::{MetadataImage, PartitionImage};
+use goatq_metadata::image::{MetadataImage, PartitionImage};
 
 use super::fault::{Fault, Kind};
 use super::topology::MIN_INSYNC;

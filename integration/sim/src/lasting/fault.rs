@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use goatq_controller::image::PartitionImage;
+use goatq_metadata::image::PartitionImage;
 use rand::RngExt;
 use rand::rngs::StdRng;
 

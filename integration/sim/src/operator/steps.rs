@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use goatq_controller::image::PartitionImage;
+use goatq_metadata::image::PartitionImage;
 use goatq_partition::Partition;
 use goatq_protocol::message::create_topics::{
     CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,

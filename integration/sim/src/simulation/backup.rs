@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use goatq_admin::backup::simulated::BackupCommand;
-use goatq_controller::planted::Planted;
+use goatq_metadata::planted::Planted;
 use goatq_net::transport::{Network, Transport};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};

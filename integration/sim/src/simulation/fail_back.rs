@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use goatq_controller::image::ConfigKind;
+use goatq_metadata::image::ConfigKind;
 use goatq_traffic::checks::{Replicas, TxnRole};
 use rand::RngExt;
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use goatq_controller::image::ProducerIdRanges;
+use goatq_metadata::image::ProducerIdRanges;
 use goatq_sim::invariants::mirror::{check, expect_stored_ids};
 use goatq_traffic::checks::{Replica, Replicas, StoredRecord, TxnRole};
 

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use goatq_controller::decide::MAX_PARTITIONS_PER_REQUEST;
-use goatq_controller::decide::reassign::AlterPartitionReassignments;
-use goatq_controller::image::PartitionImage;
 use goatq_controller::service::{DescribeUsage, Usage};
+use goatq_metadata::decide::MAX_PARTITIONS_PER_REQUEST;
+use goatq_metadata::decide::reassign::AlterPartitionReassignments;
+use goatq_metadata::image::PartitionImage;
 use tokio::time::Instant;
 
 use crate::RequestContext;

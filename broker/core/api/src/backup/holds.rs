@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use goatq_auth::quotas::QuotaType;
-use goatq_controller::image::AclOperation;
+use goatq_metadata::image::AclOperation;
 use goatq_node::Node;
 use goatq_partition::Partition;
 use goatq_protocol::{ApiKey, ErrorCode, Uuid};

@@ -1,8 +1,8 @@
 //! The rights that a restore needs besides ALTER on the cluster: those of creating and filling its topics by hand.
 
 use goatq_config::queue::GroupQueue;
-use goatq_controller::image::AclOperation::{AlterConfigs, Create, Write};
-use goatq_controller::image::ConfigKind;
+use goatq_metadata::image::AclOperation::{AlterConfigs, Create, Write};
+use goatq_metadata::image::ConfigKind;
 use goatq_protocol::{ErrorCode, Uuid};
 use goatq_rpc::backup::{BackupCall, Settings};
 

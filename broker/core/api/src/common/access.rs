@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use goatq_controller::image::{AclOperation, ResourceType};
+use goatq_metadata::image::{AclOperation, ResourceType};
 use goatq_protocol::ErrorCode;
 
 use super::submit::WireError;

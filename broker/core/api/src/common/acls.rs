@@ -2,9 +2,9 @@
 
 use bytestring::ByteString;
 use goatq_auth::authorizer::Hosts;
-use goatq_controller::decide::acls::{AclFilter, NamePattern, TooManyAcls};
-use goatq_controller::image::{Acl, AclOperation, PatternType, ResourceType};
 use goatq_controller::service::calls::LeaderRequest;
+use goatq_metadata::decide::acls::{AclFilter, NamePattern, TooManyAcls};
+use goatq_metadata::image::{Acl, AclOperation, PatternType, ResourceType};
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::create_acls::AclCreation;
 

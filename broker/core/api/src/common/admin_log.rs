@@ -8,8 +8,8 @@ use std::fmt::Display;
 use goatq_config::key::Kind;
 use goatq_config::overrides;
 use goatq_config::table::{group_key, topic_key};
-use goatq_controller::decide::configs::ConfigOperation;
-use goatq_controller::image::{Acl, ConfigKind, ConfigResource};
+use goatq_metadata::decide::configs::ConfigOperation;
+use goatq_metadata::image::{Acl, ConfigKind, ConfigResource};
 
 use crate::RequestContext;
 

@@ -1,10 +1,10 @@
 //! The "authorized operations" fields (KIP-430): a bit set of the resource type's operations that the client may
 //! perform.
 
-use goatq_controller::image::AclOperation::{
+use goatq_metadata::image::AclOperation::{
     self, Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs, IdempotentWrite, Read, Write,
 };
-use goatq_controller::image::ResourceType;
+use goatq_metadata::image::ResourceType;
 
 use super::access::CLUSTER;
 use crate::RequestContext;

@@ -1,6 +1,6 @@
 //! The controller and the offline replicas as responses report them.
 
-use goatq_controller::image::{LOST_DIRECTORY, MetadataImage, PartitionImage};
+use goatq_metadata::image::{LOST_DIRECTORY, MetadataImage, PartitionImage};
 use goatq_protocol::Uuid;
 
 use crate::RequestContext;

@@ -1,7 +1,7 @@
 //! Validation and results for OffsetCommit and TxnOffsetCommit.
 
-use goatq_controller::image::{AclOperation, MetadataImage, TopicImage};
 use goatq_coordinator::group::request::{CommitRequest, OffsetToCommit, TopicOutcomes, TopicToCommit};
+use goatq_metadata::image::{AclOperation, MetadataImage, TopicImage};
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::offset_commit::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic, OffsetCommitResponsePartition, OffsetCommitResponseTopic,

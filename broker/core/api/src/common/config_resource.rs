@@ -1,10 +1,10 @@
 //! Config resources, which the APIs identify by type and name.
 
 use bytestring::ByteString;
-use goatq_controller::decide::configs::{AlterConfigError, AlterConfigsResponse, ConfigChange};
-use goatq_controller::decide::owners::ConfigUpdate;
-use goatq_controller::image::{AclOperation, ConfigKind, ConfigResource};
-use goatq_controller::topic_name;
+use goatq_metadata::decide::configs::{AlterConfigError, AlterConfigsResponse, ConfigChange};
+use goatq_metadata::decide::owners::ConfigUpdate;
+use goatq_metadata::image::{AclOperation, ConfigKind, ConfigResource};
+use goatq_metadata::topic_name;
 use goatq_protocol::ErrorCode;
 
 use super::distinct::duplicates;

@@ -2,8 +2,8 @@
 //! ids.
 
 use goatq_config::check::list_items;
-use goatq_controller::decide::configs::{ConfigChange, ConfigOperation};
-use goatq_controller::image::{ConfigKind, ConfigResource, MetadataImage};
+use goatq_metadata::decide::configs::{ConfigChange, ConfigOperation};
+use goatq_metadata::image::{ConfigKind, ConfigResource, MetadataImage};
 use goatq_protocol::ErrorCode;
 
 use super::submit::WireError;

@@ -1,8 +1,8 @@
 //! Shared by the APIs that describe consumer groups and share groups.
 
 use bytestring::ByteString;
-use goatq_controller::image::{AclOperation, MetadataImage};
 use goatq_coordinator::group::consumer::Partitions;
+use goatq_metadata::image::{AclOperation, MetadataImage};
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::consumer_group_describe::{DescribedAssignment, DescribedPartitions};
 

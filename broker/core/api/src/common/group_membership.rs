@@ -3,8 +3,8 @@
 use bytestring::ByteString;
 use goatq_config::GroupSettings;
 use goatq_config::group::assignment::AssignmentSettings;
-use goatq_controller::image::{ConfigKind, ConfigResource};
 use goatq_coordinator::group::consumer::Partitions;
+use goatq_metadata::image::{ConfigKind, ConfigResource};
 use goatq_protocol::message::consumer_group_heartbeat::HeldPartitions;
 
 use crate::RequestContext;

@@ -1,6 +1,6 @@
 //! Whether this broker serves the newer group protocols.
 
-use goatq_controller::feature::GROUP_VERSION;
+use goatq_metadata::feature::GROUP_VERSION;
 use goatq_protocol::ErrorCode;
 
 use super::submit::WireError;

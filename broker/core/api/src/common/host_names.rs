@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use goatq_config::live::hosts::{PER_IP_OVERRIDES, host_names};
-use goatq_controller::decide::configs::{ConfigChange, ConfigOperation};
-use goatq_controller::image::{ConfigKind, ConfigResource};
+use goatq_metadata::decide::configs::{ConfigChange, ConfigOperation};
+use goatq_metadata::image::{ConfigKind, ConfigResource};
 use goatq_protocol::ErrorCode;
 use goatq_security::names;
 use tokio::time::timeout;

@@ -13,7 +13,7 @@
 use std::time::Duration;
 
 use goatq_config::internal_topic::InternalTopic;
-use goatq_controller::image::{BrokerImage, MetadataImage, PartitionImage};
+use goatq_metadata::image::{BrokerImage, MetadataImage, PartitionImage};
 use goatq_runtime::telemetry::clients::ClientSoftware;
 
 use crate::RequestContext;

@@ -7,7 +7,7 @@ use std::task::{Context, Poll, Wake, Waker};
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use goatq_controller::image::MetadataImage;
+use goatq_metadata::image::MetadataImage;
 use goatq_net::Outcome;
 use goatq_protocol::ApiKey;
 use goatq_protocol::message::describe_acls::DescribeAclsRequest;

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use goatq_auth::owners::Owner;
 use goatq_config::check::list_items;
 use goatq_config::queue::{COPY_RECORD, DEAD_LETTER_TOPIC, GroupQueue};
-use goatq_controller::decide::configs::{AlterConfigsResponse, ConfigChange, ConfigOperation};
-use goatq_controller::decide::owners::{ConfigUpdate, ConfigureWithOwner};
-use goatq_controller::image::{AclOperation, ConfigKind, ConfigResource};
+use goatq_metadata::decide::configs::{AlterConfigsResponse, ConfigChange, ConfigOperation};
+use goatq_metadata::decide::owners::{ConfigUpdate, ConfigureWithOwner};
+use goatq_metadata::image::{AclOperation, ConfigKind, ConfigResource};
 
 use super::submit::{WireError, submit};
 use crate::RequestContext;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytestring::ByteString;
-use goatq_controller::image::MetadataImage;
+use goatq_metadata::image::MetadataImage;
 use goatq_partition::queue::{OpenTransaction, QueueFull};
 use goatq_partition::validate::RefusalKind;
 use goatq_partition::{AppendError, CommitError, LeaderError, Partition, PartitionReadError, ReusedSequence};

@@ -1,6 +1,6 @@
 //! Tells the other brokers from clients.
 
-use goatq_controller::image::AclOperation;
+use goatq_metadata::image::AclOperation;
 use goatq_net::service::Peer;
 
 use crate::RequestContext;

@@ -3,8 +3,8 @@
 //! goatQ sets it with the queue, so a tool that removes undeclared configs would let retention delete waiting jobs.
 
 use goatq_config::queue::registry;
-use goatq_controller::decide::configs::{ConfigChange, ConfigOperation};
-use goatq_controller::image::{ConfigKind, ConfigResource};
+use goatq_metadata::decide::configs::{ConfigChange, ConfigOperation};
+use goatq_metadata::image::{ConfigKind, ConfigResource};
 use goatq_protocol::ErrorCode;
 
 use super::submit::WireError;

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use goatq_auth::quotas::QuotaType::RequestTime;
-use goatq_controller::image::AclOperation;
+use goatq_metadata::image::AclOperation;
 use goatq_net::{Outcome, Started};
 use goatq_protocol::ApiKey;
 use goatq_protocol::message::fetch::FetchRequest;

@@ -1,7 +1,7 @@
 //! Keeps retention away from the schema registry's topic.
 
-use goatq_controller::decide::configs::{ConfigChange, ConfigOperation};
-use goatq_controller::image::{ConfigKind, ConfigResource};
+use goatq_metadata::decide::configs::{ConfigChange, ConfigOperation};
+use goatq_metadata::image::{ConfigKind, ConfigResource};
 use goatq_protocol::ErrorCode;
 
 use super::submit::WireError;

@@ -1,9 +1,9 @@
 //! Checks and lookups for the share group APIs.
 
 use bytestring::ByteString;
-use goatq_controller::feature::SHARE_VERSION;
 use goatq_coordinator::group::error::GroupError;
 use goatq_coordinator::group::share::request::{ShareGroupDescription, ShareGroupRequest, ShareGroupResponse};
+use goatq_metadata::feature::SHARE_VERSION;
 
 use crate::RequestContext;
 

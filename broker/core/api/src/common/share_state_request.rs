@@ -1,10 +1,10 @@
 //! Shared by the inter-broker APIs that read and write share group state.
 
-use goatq_controller::image::AclOperation;
 use goatq_coordinator::share::error::ShareStateError;
 use goatq_coordinator::share::shard::ShareRequest;
 use goatq_coordinator::share::state::{ShareKey, ShareProgress};
 use goatq_coordinator_host::share::remote::code;
+use goatq_metadata::image::AclOperation;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::write_share_group_state::PartitionStateResult;
 

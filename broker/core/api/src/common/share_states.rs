@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytestring::ByteString;
 use futures_util::{StreamExt, stream};
 use goatq_config::internal_topic::InternalTopic;
-use goatq_controller::image::{AclOperation, ResourceType};
 use goatq_coordinator::group::consumer::{Partitions, iter_partitions};
 use goatq_coordinator::group::error::GroupError;
 use goatq_coordinator::group::share::request::{ShareGroupRequest, UninitializedPartitions};
 use goatq_coordinator::share::error::ShareStateError;
 use goatq_coordinator::share::state::{ADDED_PARTITION_EPOCH, ShareKey, UNINITIALIZED_START_OFFSET};
+use goatq_metadata::image::{AclOperation, ResourceType};
 use goatq_protocol::Uuid;
 
 use crate::RequestContext;

@@ -1,9 +1,9 @@
 //! Shared by the streams group APIs.
 
 use bytestring::ByteString;
-use goatq_controller::feature::STREAMS_VERSION;
-use goatq_controller::image::AclOperation;
 use goatq_coordinator::group::streams::request::{StreamsError, StreamsRequest, StreamsResponse};
+use goatq_metadata::feature::STREAMS_VERSION;
+use goatq_metadata::image::AclOperation;
 use goatq_protocol::ErrorCode;
 
 use super::group_error::error_code;

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use bytestring::ByteString;
-use goatq_controller::decide::undelete::PurgeTopics;
-use goatq_controller::image::AclOperation;
-use goatq_controller::service::SubmitError;
 use goatq_controller::service::calls::LeaderRequest;
+use goatq_metadata::SubmitError;
+use goatq_metadata::decide::undelete::PurgeTopics;
+use goatq_metadata::image::AclOperation;
 use goatq_protocol::ErrorCode;
 use tokio::time::{Instant, timeout_at};
 

@@ -5,8 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use goatq_controller::decide::configs::{ConfigChange, ConfigOperation};
-use goatq_controller::image::{ConfigKind, ConfigResource};
+use goatq_metadata::decide::configs::{ConfigChange, ConfigOperation};
+use goatq_metadata::image::{ConfigKind, ConfigResource};
 use goatq_protocol::ErrorCode;
 
 use super::replica_offsets;

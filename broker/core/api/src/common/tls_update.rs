@@ -3,8 +3,8 @@
 use goatq_config::check::list_items;
 use goatq_config::layers::Dynamic;
 use goatq_config::overrides::definition;
-use goatq_controller::decide::configs::{ConfigChange, ConfigOperation};
-use goatq_controller::image::{ConfigKind, ConfigResource};
+use goatq_metadata::decide::configs::{ConfigChange, ConfigOperation};
+use goatq_metadata::image::{ConfigKind, ConfigResource};
 use goatq_protocol::ErrorCode;
 
 use super::submit::WireError;

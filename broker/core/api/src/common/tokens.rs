@@ -3,8 +3,8 @@
 use bytestring::ByteString;
 use goatq_auth::login::Login;
 use goatq_auth::tokens::{TokenConfig, fingerprint};
-use goatq_controller::decide::tokens::{AlterToken, TokenError};
 use goatq_controller::service::calls::LeaderRequest;
+use goatq_metadata::decide::tokens::{AlterToken, TokenError};
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::create_delegation_token::TokenPrincipal;
 

@@ -1,7 +1,7 @@
 //! Error codes for failed topic creation.
 
 use goatq_cluster::auto_create::AutoCreateError;
-use goatq_controller::decide::topics::CreateTopicError;
+use goatq_metadata::decide::topics::CreateTopicError;
 use goatq_protocol::ErrorCode;
 
 use super::submit::submit_code;

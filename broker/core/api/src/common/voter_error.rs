@@ -1,9 +1,9 @@
 //! Submits quorum membership changes and maps their errors to Kafka error codes.
 
 use bytestring::ByteString;
-use goatq_controller::image::AclOperation;
 use goatq_controller::raft::voters::VoterError;
 use goatq_controller::service::calls::LeaderRequest;
+use goatq_metadata::image::AclOperation;
 use goatq_protocol::ErrorCode;
 
 use super::submit::{WireError, submit_authorized};

@@ -8,7 +8,7 @@ use goatq_config::describe::Described;
 use goatq_config::internal_topic::InternalTopic;
 use goatq_config::layers::Source;
 use goatq_config::{BrokerConfig, LiveConfig};
-use goatq_controller::image::{ConfigResource, MetadataImage};
+use goatq_metadata::image::{ConfigResource, MetadataImage};
 use goatq_partition::directories::recovery_threads_in_use;
 
 type Values = Vec<(&'static str, String)>;

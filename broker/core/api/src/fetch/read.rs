@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytestring::ByteString;
 use goatq_cluster::replica::in_sync::broker_status;
-use goatq_controller::image::AclOperation;
+use goatq_metadata::image::AclOperation;
 use goatq_partition::fetch::planner::{Isolation, Planner, ReadBounds};
 use goatq_partition::fetch::session::{FetchContext, Kind, PartitionKey, Position, SessionPartition, TopicKey};
 use goatq_partition::replication::leader::{BrokerStatus, FollowerFetch, FollowerRefusal, has_diverged};

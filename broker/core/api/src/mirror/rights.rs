@@ -1,10 +1,10 @@
 //! The rights that mirrors need besides ALTER on the cluster: those of changing their topics by hand.
 
-use goatq_controller::decide::configs::ConfigOperation;
-use goatq_controller::decide::mirrors::CreateMirror;
-use goatq_controller::decide::owners::SetMirrorOwner;
-use goatq_controller::image::AclOperation::{self, AlterConfigs, Create, Delete, Read, Write};
-use goatq_controller::image::{ConfigKind, ConfigResource};
+use goatq_metadata::decide::configs::ConfigOperation;
+use goatq_metadata::decide::mirrors::CreateMirror;
+use goatq_metadata::decide::owners::SetMirrorOwner;
+use goatq_metadata::image::AclOperation::{self, AlterConfigs, Create, Delete, Read, Write};
+use goatq_metadata::image::{ConfigKind, ConfigResource};
 use goatq_mirror::{Requester, pattern, standby};
 use goatq_rpc::mirror::{MirrorCall, MirrorError, Remove, Reversal};
 

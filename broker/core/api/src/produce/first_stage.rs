@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use goatq_controller::image::AclOperation;
+use goatq_metadata::image::AclOperation;
 use goatq_partition::validate::{AppendTime, ValidationMode};
 use goatq_partition::{AppendError, Appended, Partition, TopicPartitions};
 use goatq_protocol::ErrorCode;

@@ -7,7 +7,7 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::pin::pin;
 
-use goatq_controller::image::{AclOperation, ResourceType, TopicImage};
+use goatq_metadata::image::{AclOperation, ResourceType, TopicImage};
 use goatq_protocol::message::produce::{ProduceRequest, TopicProduceData};
 use tokio::time::timeout;
 

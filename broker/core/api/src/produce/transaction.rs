@@ -2,9 +2,9 @@
 //! transaction.
 
 use bytestring::ByteString;
-use goatq_controller::image::AclOperation;
 use goatq_coordinator::txn::error::TxnError;
 use goatq_coordinator::txn::request::AddRequest;
+use goatq_metadata::image::AclOperation;
 use goatq_partition::{AppendError, ClientAppend};
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::produce::{ProduceRequest, TopicProduceResponse};

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use bytestring::ByteString;
-use goatq_controller::decide::settings::SETTINGS;
-use goatq_controller::image::{ConfigKind, MetadataDelta, MetadataImage, TopicChange};
+use goatq_metadata::decide::settings::SETTINGS;
+use goatq_metadata::image::{ConfigKind, MetadataDelta, MetadataImage, TopicChange};
 use goatq_protocol::Uuid;
 
 /// One partition of one incarnation of a topic.
@@ -75,7 +75,7 @@ fn plan_topic(plan: &mut Plan, change: &TopicChange, node_id: i32) {
         plan.deleted_topics.push(old_name.clone());
     }
     for &index in &change.partitions {
-        let has_replica = |topic: &Option<std::sync::Arc<goatq_controller::image::TopicImage>>| {
+        let has_replica = |topic: &Option<std::sync::Arc<goatq_metadata::image::TopicImage>>| {
             let partition = topic.as_ref().and_then(|topic| topic.partition(index));
             partition.is_some_and(|partition| partition.replicas.contains(&node_id))
         };
@@ -94,11 +94,11 @@ fn plan_topic(plan: &mut Plan, change: &TopicChange, node_id: i32) {
 
 #[cfg(test)]
 mod tests {
-    use goatq_controller::image::ConfigResource;
-    use goatq_controller::record::{
+    use goatq_metadata::image::ConfigResource;
+    use goatq_metadata::record::{
         ConfigRecord, MetadataRecord, PartitionChangeRecord, PartitionRecord, RemoveTopicRecord, TopicRecord,
     };
-    use goatq_controller::replay::replay;
+    use goatq_metadata::replay::replay;
 
     use super::*;
 

@@ -15,9 +15,9 @@ mod rename;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use goatq_controller::entropy::Entropy;
-use goatq_controller::image::{MetadataImage, PartitionImage};
-use goatq_controller::planted::Planted;
+use goatq_metadata::entropy::Entropy;
+use goatq_metadata::image::{MetadataImage, PartitionImage};
+use goatq_metadata::planted::Planted;
 use goatq_partition::directories::{Directories, LogLocation, ReplicaName};
 use goatq_partition::replication::log_end::is_eligible;
 use goatq_protocol::Uuid;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use goatq_auth::audit::AuditLog;
 use goatq_auth::authorizer::{Authorizer, PrincipalContext};
-use goatq_controller::image::{AclOperation, ResourceType};
+use goatq_metadata::image::{AclOperation, ResourceType};
 use goatq_net::ConnectionInfo;
 use goatq_net::sasl::SaslServer;
 

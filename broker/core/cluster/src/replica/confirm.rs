@@ -1,16 +1,16 @@
 //! Confirms that the local replicas have synced what was committed before commits began to need more syncs.
 //!
-//! See [`goatq_controller::decide::syncs`].
+//! See [`goatq_metadata::decide::syncs`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use goatq_controller::Controller;
-use goatq_controller::decide::MAX_PARTITIONS_PER_REQUEST;
-use goatq_controller::decide::syncs::{ConfirmSyncs, SyncedReplica};
-use goatq_controller::durability::Marks;
-use goatq_controller::image::MetadataImage;
+use goatq_metadata::decide::MAX_PARTITIONS_PER_REQUEST;
+use goatq_metadata::decide::syncs::{ConfirmSyncs, SyncedReplica};
+use goatq_metadata::durability::Marks;
+use goatq_metadata::image::MetadataImage;
 use goatq_partition::PartitionRegistry;
 use goatq_protocol::PartitionId;
 use goatq_runtime::backoff::ExponentialBackoff;

@@ -9,12 +9,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use goatq_controller::Controller;
-use goatq_controller::decide::alter_partition::{AlterPartition, AlterPartitionError, AlteredPartition, NewIsr};
-use goatq_controller::decide::successors::{AfterDrain, IncompleteDrain};
-use goatq_controller::durability::{Durability, Marks};
-use goatq_controller::election::Change;
-use goatq_controller::image::MetadataImage;
-use goatq_controller::planted::Planted;
+use goatq_metadata::decide::alter_partition::{AlterPartition, AlterPartitionError, AlteredPartition, NewIsr};
+use goatq_metadata::decide::successors::{AfterDrain, IncompleteDrain};
+use goatq_metadata::durability::{Durability, Marks};
+use goatq_metadata::election::Change;
+use goatq_metadata::image::MetadataImage;
+use goatq_metadata::planted::Planted;
 use goatq_partition::replication::leader::{BrokerStatus, IsrResponse, UNKNOWN_EPOCH};
 use goatq_partition::{Partition, PartitionProposal, PartitionRegistry};
 use goatq_runtime::clock::Clock;

@@ -11,10 +11,10 @@ use futures_util::future::BoxFuture;
 use goatq_config::internal_topic::InternalTopic;
 use goatq_config::{BrokerConfig, LiveConfig, schemas};
 use goatq_controller::Controller;
-use goatq_controller::balance::{BalanceMode, in_maintenance};
-use goatq_controller::decide::configs::{ConfigChange, ConfigOperation, IncrementalAlterConfigs};
-use goatq_controller::decide::reassign::AlterPartitionReassignments;
-use goatq_controller::image::{ConfigResource, MetadataImage, TopicImage};
+use goatq_metadata::balance::{BalanceMode, in_maintenance};
+use goatq_metadata::decide::configs::{ConfigChange, ConfigOperation, IncrementalAlterConfigs};
+use goatq_metadata::decide::reassign::AlterPartitionReassignments;
+use goatq_metadata::image::{ConfigResource, MetadataImage, TopicImage};
 use goatq_runtime::backoff::ExponentialBackoff;
 use tokio::time::sleep;
 

@@ -13,8 +13,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use goatq_controller::decide::directories::PlacedReplica;
-use goatq_controller::entropy::Entropy;
+use goatq_metadata::decide::directories::PlacedReplica;
+use goatq_metadata::entropy::Entropy;
 use goatq_partition::directories::{Directories, ReplicaName};
 use goatq_partition::{Partition, PartitionRegistry, Replica};
 use goatq_protocol::record::{BatchError, split};

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use goatq_controller::stall::{StallDetector, StallLimits};
+use goatq_metadata::stall::{StallDetector, StallLimits};
 use goatq_runtime::threads::background::Background;
 use goatq_runtime::threads::offload::Offload;
 use goatq_runtime::threads::workers::Workers;

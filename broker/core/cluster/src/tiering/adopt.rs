@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
-use goatq_controller::record::RemoteEntry;
+use goatq_metadata::record::RemoteEntry;
 use goatq_objects::ObjectError;
 use goatq_partition::remote::RemoteLog;
 use goatq_runtime::backoff::ExponentialBackoff;

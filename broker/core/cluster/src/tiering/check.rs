@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use goatq_controller::record::RemoteEntry;
+use goatq_metadata::record::RemoteEntry;
 use goatq_objects::{Key, ObjectError, SegmentReader};
 use goatq_partition::remote::{RemoteLog, is_damage};
 use goatq_protocol::Uuid;

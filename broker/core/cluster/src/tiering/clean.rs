@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures_util::stream::{self, BoxStream};
 use futures_util::{FutureExt, StreamExt, TryStreamExt};
-use goatq_controller::decide::remote::{RemoteLogError, RemoveRemoteLogs};
+use goatq_metadata::decide::remote::{RemoteLogError, RemoveRemoteLogs};
 use goatq_objects::{Key, Layout, Listed, ObjectError};
 use goatq_partition::remote::ObjectId;
 use goatq_protocol::Uuid;

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::TryStreamExt;
-use goatq_controller::decide::remote::{STORE_SUBJECT, SwapStoreAnnotation};
-use goatq_controller::planted::Planted;
+use goatq_metadata::decide::remote::{STORE_SUBJECT, SwapStoreAnnotation};
+use goatq_metadata::planted::Planted;
 use goatq_objects::{Key, Layout};
 use tokio::time::{sleep, timeout};
 

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use goatq_controller::record::RemoteEntry;
+use goatq_metadata::record::RemoteEntry;
 use goatq_objects::{ObjectError, SegmentWriter};
 use goatq_partition::remote::{RemoteLog, is_gap};
 use goatq_storage::error::ReadError;

@@ -3,8 +3,8 @@
 
 use std::sync::atomic::Ordering;
 
-use goatq_controller::decide::undelete::is_in_grace;
-use goatq_controller::record::RemoteEntry;
+use goatq_metadata::decide::undelete::is_in_grace;
+use goatq_metadata::record::RemoteEntry;
 use goatq_partition::remote::RemoteLog;
 
 use super::check::Check;

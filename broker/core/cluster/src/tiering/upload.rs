@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use goatq_controller::decide::remote::{RemoteAppend, RemoteLogError};
-use goatq_controller::planted::Planted;
-use goatq_controller::record::{RemoteEntry, RemoteEpoch};
+use goatq_metadata::decide::remote::{RemoteAppend, RemoteLogError};
+use goatq_metadata::planted::Planted;
+use goatq_metadata::record::{RemoteEntry, RemoteEpoch};
 use goatq_objects::{SegmentState, SegmentWriter};
 use goatq_partition::remote::RemoteLog;
 use goatq_storage::error::ReadError;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use goatq_controller::image::MetadataImage;
+use goatq_metadata::image::MetadataImage;
 use goatq_runtime::clock::Clock;
 use goatq_runtime::re2::{Alphabet, Pattern, PatternError};
 

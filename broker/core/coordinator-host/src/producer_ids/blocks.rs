@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
-use goatq_controller::decide::producer_ids::{PRODUCER_ID_BLOCK, ProducerIdBlock};
+use goatq_metadata::decide::producer_ids::{PRODUCER_ID_BLOCK, ProducerIdBlock};
 
 /// The rest of the current block, and at most one more. Ids below `lowest` do not count.
 #[derive(Default)]

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use bytestring::ByteString;
 use goatq_config::group::assignment::AssignmentSettings;
-use goatq_controller::image::MetadataImage;
+use goatq_metadata::image::MetadataImage;
 use goatq_protocol::Uuid;
 use goatq_runtime::resources::Holder;
 

@@ -22,7 +22,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytestring::ByteString;
-use goatq_controller::image::{MetadataDelta, MetadataImage, TopicImage};
+use goatq_metadata::image::{MetadataDelta, MetadataImage, TopicImage};
 use goatq_runtime::resources::{Holder, Pool};
 use goatq_runtime::telemetry::metrics::coordinator::GroupMetrics;
 

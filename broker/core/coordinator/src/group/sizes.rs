@@ -1,7 +1,7 @@
 //! The memory that the parts of a group hold.
 
 use bytestring::ByteString;
-use goatq_controller::image::MetadataImage;
+use goatq_metadata::image::MetadataImage;
 use goatq_protocol::message::streams_group_heartbeat::{
     CopartitionGroup, Endpoint, KeyValue, Subtopology, TaskOffset, TopicInfo,
 };

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::Deref;
 
 use bytestring::ByteString;
-use goatq_controller::image::ordered::OrderedMap;
+use goatq_metadata::image::ordered::OrderedMap;
 
 use crate::footprint::{Footprint, buffer, tree_entry};
 

@@ -13,9 +13,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use goatq_config::group::MemberTimes;
-use goatq_controller::image::MetadataImage;
-use goatq_controller::record::{MetadataRecord, PartitionRecord, TopicRecord};
-use goatq_controller::replay::replay;
+use goatq_metadata::image::MetadataImage;
+use goatq_metadata::record::{MetadataRecord, PartitionRecord, TopicRecord};
+use goatq_metadata::replay::replay;
 use goatq_protocol::Uuid;
 use goatq_runtime::resources::{Pool, Resource};
 use goatq_runtime::telemetry::metrics::coordinator::GroupMetrics;

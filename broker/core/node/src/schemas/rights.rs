@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use goatq_auth::audit::Actor;
 use goatq_auth::authorizer::{CLUSTER, PrincipalContext};
 use goatq_config::schemas::SUBJECT_ACL_PREFIX;
-use goatq_controller::image::{AclOperation, ResourceType};
+use goatq_metadata::image::{AclOperation, ResourceType};
 use goatq_registry::{Access, Change, Context, Operation, Outcome, Request, Response};
 use goatq_runtime::resources::Holder;
 

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use goatq_config::schemas::TOPIC;
-use goatq_controller::decide::mirrors::reversal::{has_unreadable_id_floor, schema_id_floor};
+use goatq_metadata::decide::mirrors::reversal::{has_unreadable_id_floor, schema_id_floor};
 use goatq_partition::{AppendPermit, Writer};
 use goatq_registry::Record;
 use tokio::time::{sleep, timeout};

@@ -12,8 +12,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
-use goatq_controller::decide::successors::{HandoverCause, IncompleteDrain};
-use goatq_controller::planted::Planted;
+use goatq_metadata::decide::successors::{HandoverCause, IncompleteDrain};
+use goatq_metadata::planted::Planted;
 use goatq_runtime::purgatory::Signal;
 use tokio::time::{sleep, timeout};
 

@@ -16,7 +16,7 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use goatq_config::throttled::ThrottledReplicas;
 use goatq_config::topic::TopicCompression;
-use goatq_controller::decide::log_starts::LogStart;
+use goatq_metadata::decide::log_starts::LogStart;
 use goatq_protocol::record::{BatchBuilder, BatchOptions, NewRecord};
 use goatq_runtime::resources::{Resource, Resources};
 use goatq_storage::commit::group_commit::NoListener;

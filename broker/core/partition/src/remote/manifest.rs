@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use futures_util::FutureExt;
 use goatq_config::tiering::is_enabled;
-use goatq_controller::image::{ConfigResource, MetadataImage};
-use goatq_controller::record::{RemoteEntry, RemoteLogRecord};
+use goatq_metadata::image::{ConfigResource, MetadataImage};
+use goatq_metadata::record::{RemoteEntry, RemoteLogRecord};
 use goatq_objects::{Key, Layout, ObjectError, Seal, SegmentName, SegmentReader};
 use goatq_protocol::Uuid;
 

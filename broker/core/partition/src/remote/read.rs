@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
-use goatq_controller::record::RemoteEntry;
+use goatq_metadata::record::RemoteEntry;
 use goatq_objects::{Block, ObjectError, SegmentReader};
 use goatq_protocol::record::split;
 use goatq_protocol::{PartitionId, Uuid};

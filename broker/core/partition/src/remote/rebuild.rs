@@ -4,7 +4,7 @@
 //! entry whose object does not exist. A gap is then repaired or reported like any lost object.
 
 use futures_util::TryStreamExt;
-use goatq_controller::record::RemoteEntry;
+use goatq_metadata::record::RemoteEntry;
 use goatq_objects::{Listed, ObjectError, SegmentReader};
 use goatq_protocol::Uuid;
 use serde::{Deserialize, Serialize};

@@ -4,7 +4,7 @@
 //! seals. It goes to the folder `<segment's key>.replacements`, where readers look if the segment does not open.
 
 use futures_util::TryStreamExt;
-use goatq_controller::record::RemoteEntry;
+use goatq_metadata::record::RemoteEntry;
 use goatq_objects::{Bucket, Key, ObjectError, SegmentReader};
 
 use super::manifest::{REPLACEMENTS_SUFFIX, seal};

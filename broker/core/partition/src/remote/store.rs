@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use goatq_config::tiering::TieringConfig;
-use goatq_controller::record::RemoteEntry;
+use goatq_metadata::record::RemoteEntry;
 use goatq_objects::{Bucket, ObjectError, SegmentReader, StoreSettings};
 use goatq_runtime::telemetry::metrics::topics::Count;
 use goatq_runtime::threads::background::Background;

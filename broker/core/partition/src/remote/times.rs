@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::sync::Arc;
 
-use goatq_controller::record::RemoteEntry;
+use goatq_metadata::record::RemoteEntry;
 use goatq_objects::{ObjectError, SegmentReader};
 use goatq_protocol::record::{BatchError, Limits, split};
 use goatq_storage::log::TimestampOffset;

@@ -20,7 +20,7 @@ mod progress;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use goatq_controller::durability::ALL_SYNCS;
+use goatq_metadata::durability::ALL_SYNCS;
 
 use super::follower::ReplicaLog;
 use super::hung_log::SyncWatch;

@@ -11,7 +11,7 @@ pub mod recovery;
 #[cfg(test)]
 pub(super) mod tests;
 
-use goatq_controller::image::PartitionImage;
+use goatq_metadata::image::PartitionImage;
 
 use super::returning::MissingRecords;
 

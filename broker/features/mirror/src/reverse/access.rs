@@ -8,8 +8,8 @@ use goatq_auth::access_keys::AccessKey;
 use goatq_auth::keyring::is_encrypted;
 use goatq_config::internal_topic::InternalTopic;
 use goatq_config::queue::GroupQueue;
-use goatq_controller::decide::mirrors::{SettingChange, literal_acls};
-use goatq_controller::image::{Acl, ConfigKind, MetadataImage, PatternType, ResourceType};
+use goatq_metadata::decide::mirrors::{SettingChange, literal_acls};
+use goatq_metadata::image::{Acl, ConfigKind, MetadataImage, PatternType, ResourceType};
 use goatq_rpc::inventory::{Carried, StateKind};
 use goatq_rpc::mirror::{MirrorError, PromotedMirror, Reversal};
 

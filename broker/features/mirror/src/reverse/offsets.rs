@@ -6,10 +6,10 @@ use std::fmt::Display;
 
 use bytestring::ByteString;
 use futures_util::future::{BoxFuture, try_join_all};
-use goatq_controller::decide::mirrors::{MirrorChange, SettingChange};
-use goatq_controller::image::{ConfigKind, ConfigResource};
 use goatq_coordinator::group::error::GroupError;
 use goatq_coordinator::group::request::{FetchRequest, ListFilter, OffsetToCommit, TopicToCommit};
+use goatq_metadata::decide::mirrors::{MirrorChange, SettingChange};
+use goatq_metadata::image::{ConfigKind, ConfigResource};
 use goatq_protocol::message::OffsetFetchRequest;
 use goatq_protocol::message::offset_fetch::OffsetFetchResponseTopic;
 use goatq_protocol::record::NO_LEADER_EPOCH;

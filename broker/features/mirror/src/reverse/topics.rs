@@ -9,12 +9,12 @@ use std::sync::Arc;
 
 use bytestring::ByteString;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use goatq_controller::decide::mirrors::MirrorChange;
-use goatq_controller::decide::mirrors::reversal::Reclaimed;
-use goatq_controller::decide::topics::{DeleteTopics, TopicReference};
-use goatq_controller::decide::undelete::HideTopics;
-use goatq_controller::image::{ConfigResource, TopicImage};
-use goatq_controller::record::MirrorRecord;
+use goatq_metadata::decide::mirrors::MirrorChange;
+use goatq_metadata::decide::mirrors::reversal::Reclaimed;
+use goatq_metadata::decide::topics::{DeleteTopics, TopicReference};
+use goatq_metadata::decide::undelete::HideTopics;
+use goatq_metadata::image::{ConfigResource, TopicImage};
+use goatq_metadata::record::MirrorRecord;
 use goatq_protocol::Uuid;
 use goatq_protocol::message::list_offsets::EARLIEST_TIMESTAMP;
 use goatq_protocol::message::offset_for_leader_epoch::{

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use goatq_config::sqs;
-use goatq_controller::image::{AclOperation, ConfigResource, ResourceType};
+use goatq_metadata::image::{AclOperation, ConfigResource, ResourceType};
 use serde::Deserialize;
 use serde_json::json;
 

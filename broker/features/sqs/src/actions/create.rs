@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use goatq_config::queue::registry::{self, NEW_TOPIC_CONFIGS, NO_DELIVERY_LIMIT};
 use goatq_config::schemas;
 use goatq_config::sqs::{self, FIFO_SUFFIX};
-use goatq_controller::image::{ConfigResource, TopicImage};
+use goatq_metadata::image::{ConfigResource, TopicImage};
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::create_topics::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
 use goatq_protocol::message::list_offsets::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};

@@ -2,7 +2,7 @@
 
 use goatq_config::queue::registry;
 use goatq_config::sqs::CREATED;
-use goatq_controller::image::{AclOperation, ConfigResource, ResourceType};
+use goatq_metadata::image::{AclOperation, ConfigResource, ResourceType};
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::delete_topics::{DeleteTopicState, DeleteTopicsRequest};
 use goatq_protocol::message::{DeleteGroupsRequest, ShareGroupDescribeRequest};

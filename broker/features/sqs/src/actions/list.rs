@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use goatq_config::queue::registry;
-use goatq_controller::image::{AclOperation, ResourceType};
+use goatq_metadata::image::{AclOperation, ResourceType};
 use serde::Deserialize;
 use serde_json::{Map, json};
 

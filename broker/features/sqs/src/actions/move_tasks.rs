@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use goatq_controller::image::{AclOperation, ResourceType};
+use goatq_metadata::image::{AclOperation, ResourceType};
 use serde::Deserialize;
 use serde_json::{Value, json};
 

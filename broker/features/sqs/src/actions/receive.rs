@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use goatq_config::queue::headers::{self, DLQ_GROUP, DLQ_SENT};
-use goatq_controller::image::AclOperation;
+use goatq_metadata::image::AclOperation;
 use goatq_protocol::record::RecordView;
 use goatq_rpc::queue_messages::{DeliveredRecord, MAX_RECORDS, QueueMessagesResponse, ReceiveTerms};
 use goatq_runtime::backoff::ExponentialBackoff;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use goatq_config::queue::headers;
-use goatq_controller::image::{AclOperation, ResourceType};
+use goatq_metadata::image::{AclOperation, ResourceType};
 use serde::{Deserialize, Serialize};
 
 use crate::call::{Call, single, unless_all_failed};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use goatq_controller::image::AclOperation;
+use goatq_metadata::image::AclOperation;
 use goatq_rpc::queue_messages::{APPLIED, LockAction, NOT_LOCKED};
 use serde::Deserialize;
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use goatq_config::check::list_items;
 use goatq_config::sqs::TAGS;
-use goatq_controller::image::{AclOperation, ConfigResource, ResourceType};
+use goatq_metadata::image::{AclOperation, ConfigResource, ResourceType};
 use goatq_protocol::message::incremental_alter_configs::AlterableConfig;
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 use serde::Deserialize;

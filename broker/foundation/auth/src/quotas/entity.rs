@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use bytestring::ByteString;
-use goatq_controller::image::{ConfigKind, ConfigResource};
+use goatq_metadata::image::{ConfigKind, ConfigResource};
 
 /// A user, a client id, both, or an IP address. Stored in the metadata as a config resource.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use goatq_controller::decide::settings::{DURABILITY, FileSettings, SETTINGS};
-use goatq_controller::image::MetadataImage;
+use goatq_metadata::decide::settings::{DURABILITY, FileSettings, SETTINGS};
+use goatq_metadata::image::MetadataImage;
 
 use super::LiveConfig;
 use crate::describe::canonical;

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use goatq_controller::image::{ConfigKind, ConfigResource, MetadataImage};
+use goatq_metadata::image::{ConfigKind, ConfigResource, MetadataImage};
 
 use super::{DEAD_LETTER_TOPIC, Overrides};
 use crate::check::list_items;

@@ -80,7 +80,7 @@ fn topic_and_group_keys_change_a_view() {
 fn other_supported_keys_are_read() {
     // The table, the commands and the mirror's comparison with its source name keys without applying them.
     let broker = sources("broker", &["table", "table.rs", "admin", "cli", "safety.rs"]);
-    let others = ["controller/src/decide", "controller/src/balance", "protocol/security/src"];
+    let others = ["controller/metadata/src/decide", "controller/metadata/src/balance", "protocol/security/src"];
     let code = broker + &others.map(|folder| sources(folder, &[])).concat();
     let topic_defaults = table::topic_keys().flat_map(|key| table::topic_synonyms(key.name)).map(|(name, _)| *name);
     let group_bounds = table::group_keys().filter_map(|key| table::group_bounds(key.name));

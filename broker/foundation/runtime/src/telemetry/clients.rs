@@ -14,7 +14,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use goatq_controller::image::MetadataImage;
+use goatq_metadata::image::MetadataImage;
 use goatq_protocol::Uuid;
 use goatq_protocol::message::PushTelemetryRequest;
 use goatq_protocol::record::Compression;

@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use goatq_controller::format::Gate;
+use goatq_metadata::format::Gate;
 use goatq_protocol::{ErrorCode, Uuid};
 use goatq_rpc::backup::{BackupCall, BackupRequest, VERSION};
 use serde::de::DeserializeOwned;

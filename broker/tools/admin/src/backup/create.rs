@@ -8,8 +8,8 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
-use goatq_controller::decide::backups::RecordBackup;
-use goatq_controller::planted::Planted;
+use goatq_metadata::decide::backups::RecordBackup;
+use goatq_metadata::planted::Planted;
 use goatq_objects::Bucket;
 use goatq_rpc::backup::BackupCall;
 use serde::Serialize;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::{join_all, try_join_all};
-use goatq_controller::planted::Planted;
+use goatq_metadata::planted::Planted;
 use goatq_protocol::Uuid;
 use goatq_rpc::backup::{BackupCall, HeldPartitions, ReadHeld};
 use tokio::time::{sleep, timeout};

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use goatq_config::schemas;
-use goatq_controller::format::Gate;
+use goatq_metadata::format::Gate;
 use goatq_protocol::Uuid;
 use goatq_protocol::record::Batch;
 use goatq_rpc::backup::{BackupCall, Settings};

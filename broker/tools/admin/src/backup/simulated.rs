@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use goatq_controller::planted::Planted;
+use goatq_metadata::planted::Planted;
 use goatq_net::client::Client;
 use goatq_net::transport::Transport;
 use goatq_objects::Bucket;

@@ -1,7 +1,7 @@
 //! Finds the moves that the balancer holds back, by making its next plan.
 
-use goatq_controller::balance::safeguards::Cause;
-use goatq_controller::balance::{BalanceMode, Goals, Limits, PlacementStatus, plan_safely};
+use goatq_metadata::balance::safeguards::Cause;
+use goatq_metadata::balance::{BalanceMode, Goals, Limits, PlacementStatus, plan_safely};
 
 use super::Finding;
 use super::Severity::Warning;

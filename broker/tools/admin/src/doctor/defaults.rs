@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use goatq_config::table::topic_synonyms;
-use goatq_controller::decide::settings::{FileSettings, Role, SETTINGS, Setting};
+use goatq_metadata::decide::settings::{FileSettings, Role, SETTINGS, Setting};
 
 use super::{Finding, Severity};
 use crate::configs::{ConfigEntry, value_of};

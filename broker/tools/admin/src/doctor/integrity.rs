@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use goatq_controller::topic_name::is_hidden;
+use goatq_metadata::topic_name::is_hidden;
 use goatq_rpc::scrub::{ReplicaStatus, ScrubStatus};
 
 use super::Severity::{Critical, Skipped, Warning};

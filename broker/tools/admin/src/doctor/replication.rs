@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use goatq_controller::balance::LEADER_RACK;
+use goatq_metadata::balance::LEADER_RACK;
 
 use super::Finding;
 use super::Severity::{Critical, Warning};

@@ -11,7 +11,7 @@ use goatq_admin::elections::ElectionType;
 use goatq_admin::topics::{Partition, Topic};
 use goatq_admin::unsynced::{NeededDisks, SyncTargets, TARGET_LIFETIME};
 use goatq_admin::{Admin, AdminError, ErrorKind};
-use goatq_controller::durability::Durability;
+use goatq_metadata::durability::Durability;
 use serde_json::json;
 use tokio::time::Instant;
 

@@ -4,8 +4,8 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
-use goatq_controller::balance::safeguards::{Hold, Safeguards};
-use goatq_controller::balance::{Goals, LeaderRacks, Limits, Load, Plan, ReplicaChange, plan_safely};
+use goatq_metadata::balance::safeguards::{Hold, Safeguards};
+use goatq_metadata::balance::{Goals, LeaderRacks, Limits, Load, Plan, ReplicaChange, plan_safely};
 use goatq_protocol::ErrorCode;
 use serde_json::json;
 

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use anyhow::{Context, ensure};
 use clap::Args;
-use goatq_controller::format::LATEST_FORMAT_LEVEL;
+use goatq_metadata::format::LATEST_FORMAT_LEVEL;
 use serde_json::json;
 
 use crate::connect::ClientArgs;

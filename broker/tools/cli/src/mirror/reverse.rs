@@ -5,8 +5,8 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
-use goatq_controller::decide::mirrors::CreateMirror;
-use goatq_controller::record::MirrorRecord;
+use goatq_metadata::decide::mirrors::CreateMirror;
+use goatq_metadata::record::MirrorRecord;
 use goatq_rpc::mirror::{Diverged, MirrorCall, Reversal};
 use goatq_runtime::backoff::ExponentialBackoff;
 use tokio::time::{Instant, sleep};

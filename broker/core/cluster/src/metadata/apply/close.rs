@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::time::Duration;
 
-use goatq_controller::decide::directories::PlacedReplica;
-use goatq_controller::image::{LOST_DIRECTORY, MetadataImage};
+use goatq_metadata::decide::directories::PlacedReplica;
+use goatq_metadata::image::{LOST_DIRECTORY, MetadataImage};
 use goatq_partition::Partition;
 use goatq_runtime::threads::offload::Offload;
 

@@ -1,7 +1,7 @@
 //! Chooses the log directory of each replica, and reports it to the controller.
 
-use goatq_controller::decide::directories::PlacedReplica;
-use goatq_controller::image::{MetadataImage, PartitionImage};
+use goatq_metadata::decide::directories::PlacedReplica;
+use goatq_metadata::image::{MetadataImage, PartitionImage};
 use goatq_partition::directories::LogLocation;
 use goatq_protocol::Uuid;
 

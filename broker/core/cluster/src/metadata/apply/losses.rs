@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use goatq_config::TopicConfig;
-use goatq_controller::decide::losses::ShortReplica;
-use goatq_controller::durability::Marks;
-use goatq_controller::image::MetadataImage;
+use goatq_metadata::decide::losses::ShortReplica;
+use goatq_metadata::durability::Marks;
+use goatq_metadata::image::MetadataImage;
 use goatq_partition::remote::RemoteLog;
 use goatq_partition::replication::log_end::{self, OpenedEnd};
 use goatq_partition::replication::returning::{self, MissingRecords, Opened};

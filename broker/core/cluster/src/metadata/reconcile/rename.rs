@@ -7,8 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytestring::ByteString;
-use goatq_controller::image::MetadataImage;
-use goatq_controller::topic_name::hidden;
+use goatq_metadata::image::MetadataImage;
+use goatq_metadata::topic_name::hidden;
 use goatq_partition::Partition;
 use goatq_protocol::{PartitionId, Uuid};
 

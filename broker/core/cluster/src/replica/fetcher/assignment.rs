@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem::discriminant;
 use std::sync::Arc;
 
-use goatq_controller::image::{MetadataDelta, MetadataImage};
+use goatq_metadata::image::{MetadataDelta, MetadataImage};
 use goatq_partition::{Partition, is_internal};
 use goatq_protocol::PartitionId;
 use tokio::sync::watch;

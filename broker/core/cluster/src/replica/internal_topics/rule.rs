@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytestring::ByteString;
-use goatq_controller::decide::reassign::Target;
+use goatq_metadata::decide::reassign::Target;
 
 use crate::auto_create::MAX_REPLICAS;
 

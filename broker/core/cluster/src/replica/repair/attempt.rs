@@ -4,7 +4,7 @@ use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
-use goatq_controller::image::PartitionImage;
+use goatq_metadata::image::PartitionImage;
 use goatq_partition::{Partition, RepairOrders, RepairStatus};
 use goatq_runtime::telemetry::log_limiter::log_limited;
 use goatq_storage::error::LogError;

@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
 use futures_util::{StreamExt, stream};
-use goatq_controller::decide::alter_partition::{AlterPartition, NewIsr};
-use goatq_controller::durability::Marks;
-use goatq_controller::image::PartitionImage;
+use goatq_metadata::decide::alter_partition::{AlterPartition, NewIsr};
+use goatq_metadata::durability::Marks;
+use goatq_metadata::image::PartitionImage;
 use goatq_partition::replication::log_end::{OwnEnd, PeerEnd, Restore, RestoreStep, Stage};
 use goatq_partition::{Partition, verified_batches};
 use goatq_protocol::ErrorCode;

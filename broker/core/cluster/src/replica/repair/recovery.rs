@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
 use futures_util::{StreamExt, stream};
-use goatq_controller::decide::alter_partition::{AlterPartition, AlterPartitionError, NewIsr};
-use goatq_controller::durability::Marks;
-use goatq_controller::image::{MetadataImage, PartitionImage};
+use goatq_metadata::decide::alter_partition::{AlterPartition, AlterPartitionError, NewIsr};
+use goatq_metadata::durability::Marks;
+use goatq_metadata::image::{MetadataImage, PartitionImage};
 use goatq_partition::replication::log_end::OwnEnd;
 use goatq_partition::replication::log_end::recovery::{RecoveryStep, Witness, next_step};
 use goatq_partition::{Partition, verified_batches};

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use goatq_controller::image::{NO_LEADER, PartitionImage};
+use goatq_metadata::image::{NO_LEADER, PartitionImage};
 use goatq_partition::{Partition, PartitionReadError, verified_batches};
 use goatq_protocol::record::Batch;
 use goatq_protocol::wire::Records;

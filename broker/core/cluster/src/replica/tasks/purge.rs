@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use goatq_controller::decide::undelete::{DeletionId, PurgeTopics};
-use goatq_controller::image::MetadataImage;
-use goatq_controller::record::TopicDeletionRecord;
+use goatq_metadata::decide::undelete::{DeletionId, PurgeTopics};
+use goatq_metadata::image::MetadataImage;
+use goatq_metadata::record::TopicDeletionRecord;
 use goatq_partition::directories::Directories;
 use goatq_storage::log_dir::LogDir;
 use tokio::time::sleep;

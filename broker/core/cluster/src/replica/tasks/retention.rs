@@ -1,6 +1,6 @@
 //! Deletes segments that exceed the time or size retention, every `log.retention.check.interval.ms`.
 
-use goatq_controller::decide::undelete::is_in_grace;
+use goatq_metadata::decide::undelete::is_in_grace;
 use goatq_partition::Partition;
 use goatq_storage::error::LogError;
 

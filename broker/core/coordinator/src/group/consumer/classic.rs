@@ -6,7 +6,7 @@
 
 use bytestring::ByteString;
 use goatq_config::group::MemberTimes;
-use goatq_controller::image::MetadataImage;
+use goatq_metadata::image::MetadataImage;
 
 use super::embedded::{CONSUMER, by_id, decode_subscription, encode_classic_assignment};
 use super::{ConsumerGroup, protocol_names};

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use bytestring::ByteString;
-use goatq_controller::image::MetadataImage;
+use goatq_metadata::image::MetadataImage;
 use goatq_protocol::message::internal::{
     AssignedPartition, ConsumerProtocolAssignment, ConsumerProtocolSubscription, decode_lenient, encode_versioned,
     split_version,

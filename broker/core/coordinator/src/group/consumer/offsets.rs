@@ -1,6 +1,6 @@
 //! Validates offset commits and fetches for consumer groups.
 
-use goatq_controller::image::MetadataImage;
+use goatq_metadata::image::MetadataImage;
 
 use super::ConsumerGroup;
 use crate::group::error::GroupError;

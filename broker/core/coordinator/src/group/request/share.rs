@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytestring::ByteString;
 use goatq_config::group::MemberTimes;
 use goatq_config::group::assignment::AssignmentSettings;
-use goatq_controller::image::MetadataImage;
+use goatq_metadata::image::MetadataImage;
 use goatq_protocol::Uuid;
 
 use super::heartbeat::HeartbeatResult;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytestring::ByteString;
 use goatq_config::group::streams::StreamsSettings;
-use goatq_controller::image::MetadataImage;
+use goatq_metadata::image::MetadataImage;
 use goatq_protocol::message::streams_group_describe::DescribedGroup;
 use goatq_protocol::message::streams_group_heartbeat::{Status, TopicInfo};
 use goatq_protocol::message::{

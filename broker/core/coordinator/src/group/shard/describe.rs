@@ -1,7 +1,7 @@
 //! DescribeGroups, ListGroups and the group snapshots for metrics.
 
 use bytestring::ByteString;
-use goatq_controller::topic_name::is_hidden;
+use goatq_metadata::topic_name::is_hidden;
 use goatq_runtime::telemetry::metrics::lag::GroupSnapshot;
 
 use super::GroupShard;

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use bytestring::ByteString;
-use goatq_controller::image::MetadataImage;
+use goatq_metadata::image::MetadataImage;
 use goatq_protocol::message::internal::{ConsumerProtocolAssignment, ConsumerProtocolSubscription, decode_lenient};
 
 use super::GroupShard;

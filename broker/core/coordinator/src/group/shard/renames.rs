@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytestring::ByteString;
-use goatq_controller::image::{DeletionsImage, MetadataImage};
-use goatq_controller::record::TopicDeletionRecord;
-use goatq_controller::topic_name::is_hidden;
+use goatq_metadata::image::{DeletionsImage, MetadataImage};
+use goatq_metadata::record::TopicDeletionRecord;
+use goatq_metadata::topic_name::is_hidden;
 
 use super::GroupShard;
 use crate::group::context::EventContext;

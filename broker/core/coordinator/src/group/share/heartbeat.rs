@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytestring::ByteString;
-use goatq_controller::image::MetadataImage;
+use goatq_metadata::image::MetadataImage;
 
 use super::partitions::SubscribedPartitions;
 use super::target::{Target, compute};

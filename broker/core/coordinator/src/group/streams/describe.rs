@@ -1,7 +1,7 @@
 //! Describes streams groups, and keeps the topology descriptions that members send (KIP-1331).
 
 use bytestring::ByteString;
-use goatq_controller::image::MetadataImage;
+use goatq_metadata::image::MetadataImage;
 use goatq_protocol::message::StreamsGroupTopologyDescriptionUpdateRequest;
 use goatq_protocol::message::streams_group_describe::{Assignment, DescribedGroup, Member, Subtopology, Topology};
 use goatq_protocol::message::streams_group_heartbeat::TopicInfo;

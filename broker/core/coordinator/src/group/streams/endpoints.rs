@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use goatq_controller::image::MetadataImage;
+use goatq_metadata::image::MetadataImage;
 use goatq_protocol::message::StreamsGroupHeartbeatResponse;
 use goatq_protocol::message::streams_group_heartbeat::{Endpoint, EndpointToPartitions, TopicPartition};
 use goatq_protocol::wire::Versioned;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytestring::ByteString;
 use goatq_config::group::assignment::AssignmentSettings;
-use goatq_controller::image::MetadataImage;
+use goatq_metadata::image::MetadataImage;
 use goatq_protocol::message::streams_group_heartbeat::{KeyValue, Status, TaskOffset};
 use goatq_protocol::message::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use goatq_config::group::streams::StreamsSettings;
-use goatq_controller::image::MetadataImage;
+use goatq_metadata::image::MetadataImage;
 use goatq_protocol::message::streams_group_heartbeat::{Endpoint, Subtopology, TopicInfo, Topology};
 use goatq_protocol::message::{StreamsGroupHeartbeatRequest as Request, StreamsGroupHeartbeatResponse as Response};
 

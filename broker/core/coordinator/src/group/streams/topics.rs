@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytestring::ByteString;
-use goatq_controller::image::MetadataImage;
+use goatq_metadata::image::MetadataImage;
 use goatq_protocol::message::streams_group_heartbeat::{CopartitionGroup, Status, Subtopology, TopicInfo};
 
 use super::topology::{all_topics, input_topics, internal_topics};

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use bytestring::ByteString;
-use goatq_controller::image::MetadataImage;
+use goatq_metadata::image::MetadataImage;
 use goatq_protocol::message::internal::{
     AssignedPartition, ConsumerProtocolAssignment, ConsumerProtocolSubscription, OwnedPartition, decode_versioned,
     encode_versioned,

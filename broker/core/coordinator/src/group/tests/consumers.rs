@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytestring::ByteString;
 use goatq_config::group::assignment::AssignmentSettings;
-use goatq_controller::image::MetadataImage;
+use goatq_metadata::image::MetadataImage;
 use proptest::prelude::*;
 
 use super::super::error::GroupError;

@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use bytestring::ByteString;
 use goatq_config::group::assignment::AssignmentSettings;
-use goatq_controller::image::MetadataImage;
+use goatq_metadata::image::MetadataImage;
 use goatq_protocol::Uuid;
 use goatq_runtime::resources::Holder;
 use goatq_runtime::script_args::Args;

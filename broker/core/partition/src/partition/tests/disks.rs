@@ -1,6 +1,6 @@
 //! Replicas whose disk has stalled.
 
-use goatq_controller::decide::mirrors::reversal::Rewind;
+use goatq_metadata::decide::mirrors::reversal::Rewind;
 
 use super::*;
 

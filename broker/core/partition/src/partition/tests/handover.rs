@@ -1,6 +1,6 @@
 //! What producers, lookups and coordinators learn when the leader changes.
 
-use goatq_controller::decide::successors::HandoverCause;
+use goatq_metadata::decide::successors::HandoverCause;
 
 use super::*;
 use crate::replication::leader::FollowerFetch;

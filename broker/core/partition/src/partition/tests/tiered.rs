@@ -2,7 +2,7 @@
 
 use goatq_config::machine::Machine;
 use goatq_config::{LiveConfig, Settings};
-use goatq_controller::record::{RemoteEntry, RemoteLogRecord};
+use goatq_metadata::record::{RemoteEntry, RemoteLogRecord};
 use goatq_objects::{Bucket, Layout, ObjectError, SegmentState, SegmentWriter, StoreSettings};
 use goatq_protocol::record::Limits;
 use goatq_runtime::threads::background::Background;

@@ -73,7 +73,7 @@ impl Leader {
 mod tests {
     use std::time::Duration;
 
-    use goatq_controller::durability::ALL_SYNCS;
+    use goatq_metadata::durability::ALL_SYNCS;
 
     use super::super::{BrokerStatus, Effects, FollowerFetch, LeaderStart, Replicas};
     use super::*;

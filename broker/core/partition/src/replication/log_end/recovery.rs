@@ -4,8 +4,8 @@
 //! epoch, and then the longest, has the rest. The replica copies nothing without a quorum: another log may continue its
 //! own with records that were never committed, and the committed ones would then no longer fit.
 
-use goatq_controller::durability::Marks;
-use goatq_controller::image::PartitionImage;
+use goatq_metadata::durability::Marks;
+use goatq_metadata::image::PartitionImage;
 
 use super::{OwnEnd, PeerEnd};
 
@@ -61,8 +61,8 @@ pub fn next_step(node: i32, assigned: &PartitionImage, marks: &Marks, own: OwnEn
 
 #[cfg(test)]
 mod tests {
-    use goatq_controller::durability::Durability;
-    use goatq_controller::election::{Change, RestartState};
+    use goatq_metadata::durability::Durability;
+    use goatq_metadata::election::{Change, RestartState};
     use goatq_protocol::Uuid;
 
     use super::RecoveryStep::{Await, CopyFrom, Lead, StartAt};

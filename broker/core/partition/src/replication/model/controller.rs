@@ -1,10 +1,10 @@
 //! The model's controller: one partition and its brokers, driven by the real controller logic.
 
-use goatq_controller::decide::alter_partition::{AlterPartitionError, NewIsr, check_marked_isr};
-use goatq_controller::durability::{Durability, Marks};
-use goatq_controller::election::{Change, Reassigned, RestartState};
-use goatq_controller::image::PartitionImage;
-use goatq_controller::record::NO_LEADER_CHANGE;
+use goatq_metadata::decide::alter_partition::{AlterPartitionError, NewIsr, check_marked_isr};
+use goatq_metadata::durability::{Durability, Marks};
+use goatq_metadata::election::{Change, Reassigned, RestartState};
+use goatq_metadata::image::PartitionImage;
+use goatq_metadata::record::NO_LEADER_CHANGE;
 use goatq_protocol::Uuid;
 
 use super::super::leader::{IsrProposal, IsrResponse};

@@ -1,6 +1,6 @@
 //! The model's checks of `fsync-majority`, and of changes between the durabilities.
 
-use goatq_controller::durability::Durability;
+use goatq_metadata::durability::Durability;
 
 use super::search::{SearchResult, search, walk_in_phases};
 use super::simulation::{Budget, Fault, Fetches, Majority, Scope, Simulation};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use goatq_controller::durability::Durability;
+use goatq_metadata::durability::Durability;
 
 use super::super::follower::{FetchPosition, FetchRejection, Follower, Halt, ReplicaLog, Step};
 use super::super::leader::{

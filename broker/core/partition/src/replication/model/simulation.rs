@@ -7,7 +7,7 @@ mod majority;
 use std::collections::BTreeSet;
 use std::fmt;
 
-use goatq_controller::election::RestartState;
+use goatq_metadata::election::RestartState;
 
 use super::super::follower::{FetchPosition, ReplicaLog};
 use super::super::leader::{IsrProposal, IsrResponse};

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use goatq_controller::image::{ConfigKind, MetadataImage};
+use goatq_metadata::image::{ConfigKind, MetadataImage};
 
 use super::Client;
 use crate::re2::{Alphabet, Pattern};

@@ -24,6 +24,7 @@ const LOGGERS: &[(&str, &str)] = &[
     ("goatq_coordinator", "goatq_broker::coordinator"),
     ("goatq_net", "goatq_broker::net"),
     ("goatq_coordinator_host", "goatq_broker::coordinator"),
+    ("goatq_metadata", "goatq_controller"),
     ("goatq_mirror", "goatq_broker::mirror"),
     ("goatq_node::node", "goatq_broker::node"),
     ("goatq_node::schemas", "goatq_broker::schemas"),

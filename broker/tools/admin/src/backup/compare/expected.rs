@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use goatq_config::table::topic_synonyms;
-use goatq_controller::image::{ConfigKind, ConfigResource};
+use goatq_metadata::image::{ConfigKind, ConfigResource};
 use goatq_rpc::inventory::StateKind;
 
 use super::Side;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use goatq_auth::access_keys::AccessKey;
 use goatq_config::schemas;
 use goatq_config::table::is_site_key;
-use goatq_controller::image::ConfigKind;
+use goatq_metadata::image::ConfigKind;
 use goatq_protocol::record::Batch;
 use goatq_protocol::{ErrorCode, Uuid};
 use goatq_rpc::backup::{BackupCall, ClusterDescription, Site};

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use goatq_config::internal_topic::InternalTopic;
 use goatq_config::queue::registry::TOPICS;
-use goatq_controller::image::ConfigKind;
+use goatq_metadata::image::ConfigKind;
 use goatq_rpc::backup::{BackupCall, CREATE_KEY, Settings};
 
 use super::plan::Plan;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use goatq_config::queue::{GroupQueue, TopicQueue};
-use goatq_controller::image::ConfigKind;
+use goatq_metadata::image::ConfigKind;
 use goatq_rpc::backup::Settings;
 
 use super::plan::Plan;

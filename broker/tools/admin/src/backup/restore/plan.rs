@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use goatq_config::queue::DEAD_LETTER_TOPIC;
 use goatq_config::schemas::TOPIC as SCHEMAS;
 use goatq_config::table::is_site_key;
-use goatq_controller::decide::mirrors::literal_acls;
-use goatq_controller::image::{ConfigResource, ResourceType};
+use goatq_metadata::decide::mirrors::literal_acls;
+use goatq_metadata::image::{ConfigResource, ResourceType};
 use goatq_rpc::restore::{BeginRestore, TopicDescription};
 
 use super::RestoreOptions;

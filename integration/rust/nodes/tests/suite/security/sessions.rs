@@ -4,11 +4,11 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use goatq_controller::image::{MetadataImage, records};
-use goatq_controller::record::{DelegationTokenRecord, FormatLevelRecord};
-use goatq_controller::replay::replay;
 use goatq_integration::node::{Node, free_port};
 use goatq_integration::peer::Peer;
+use goatq_metadata::image::{MetadataImage, records};
+use goatq_metadata::record::{DelegationTokenRecord, FormatLevelRecord};
+use goatq_metadata::replay::replay;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::alter_user_scram_credentials::ScramCredentialDeletion;
 use goatq_protocol::message::create_delegation_token::TokenPrincipal;

@@ -2,9 +2,9 @@
 
 use std::net::SocketAddr;
 
-use goatq_controller::image::{AclOperation, ResourceType};
 use goatq_integration::cluster::{create_topic, send_request, wait_until};
 use goatq_integration::node::{Node, free_port};
+use goatq_metadata::image::{AclOperation, ResourceType};
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::create_acls::AclCreation;
 use goatq_protocol::message::write_txn_markers::{WritableTxnMarker, WritableTxnMarkerTopic};

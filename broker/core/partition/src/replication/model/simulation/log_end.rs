@@ -3,7 +3,7 @@
 //! A leader must have every committed record that some disk still holds, and all of them if the replica knows exactly
 //! what it has lost. The exception is [`Damage::Unnoticed`].
 
-use goatq_controller::decide::losses::ShortReplica;
+use goatq_metadata::decide::losses::ShortReplica;
 use goatq_protocol::Uuid;
 use goatq_storage::log::Loss;
 

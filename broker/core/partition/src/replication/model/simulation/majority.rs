@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use goatq_controller::durability::{ALL_SYNCS, Durability};
-use goatq_controller::image::PartitionImage;
+use goatq_metadata::durability::{ALL_SYNCS, Durability};
+use goatq_metadata::image::PartitionImage;
 
 use super::log_end::peer_end;
 use super::{Event, Fault, Message, Simulation, Violation, index};

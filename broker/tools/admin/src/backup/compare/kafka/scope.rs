@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use goatq_config::schemas;
-use goatq_controller::image::{Acl, PatternType, ResourceType};
+use goatq_metadata::image::{Acl, PatternType, ResourceType};
 use goatq_rpc::mirror::{MirrorSelection, MirrorState, MirrorStatus};
 use goatq_runtime::re2::{Alphabet, Pattern};
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use goatq_config::internal_topic::InternalTopic;
-use goatq_controller::image::{Acl, AclOperation, PatternType, ResourceType};
+use goatq_metadata::image::{Acl, AclOperation, PatternType, ResourceType};
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::OffsetFetchRequest;
 use goatq_protocol::message::describe_acls::{AclDescription, DescribeAclsResource};
