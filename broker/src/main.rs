@@ -6,14 +6,8 @@ use std::process::ExitCode;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-#[expect(unsafe_code, reason = "mimalloc has no safe wrapper for this")]
-fn collect_heap() {
-    // SAFETY: any thread may call this at any time. It releases only memory that has been freed.
-    unsafe { libmimalloc_sys::mi_collect(false) }
-}
-
 fn main() -> ExitCode {
-    goatq_runtime::threads::heap::set_collector(collect_heap);
+    goatq_runtime::threads::heap::set_collector(|| mimalloc::collect(false));
     // The allocator has disabled huge pages for the whole process.
     goatq_storage::io::give_huge_pages_on_request();
     goatq_broker::cli::main_at_commit(goatq_commit::commit!())

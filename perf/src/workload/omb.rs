@@ -123,7 +123,8 @@ pub(super) fn from_yaml(stem: &str, text: &str) -> Result<Workload> {
         settings.is_some_and(|settings| !settings.is_empty()),
         "the workload file is empty; state its settings, such as producerRate and messageSize"
     );
-    let file: File = serde_saphyr::from_str(text).context(INVALID)?;
+    let options = serde_saphyr::options! { coerce_quoted_scalars: true };
+    let file: File = serde_saphyr::from_str_with_options(text, options).context(INVALID)?;
     file.workload(stem)
 }
 
@@ -262,6 +263,7 @@ mod tests {
         assert_eq!((workload.topics, workload.partitions, workload.producers, workload.consumers), (2, 16, 4, 4));
         assert_eq!((workload.scatter, workload.random_share, workload.duration_s), (true, 0.5, 300.0));
         assert_eq!((workload.rate, workload.batch_records), (Rate::PerSecond(500_000.0), 1000));
+        assert_eq!(from_yaml("x", "topics: \"3\"").unwrap().topics, 3);
         for bad in ["topics: 0", "topics: many", "topicz: 1", "- 1", "topics: [", "keyDistributor: SOME"] {
             assert!(from_yaml("x", bad).is_err(), "{bad}");
         }

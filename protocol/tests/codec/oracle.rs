@@ -31,9 +31,6 @@ fn oracle(key: ApiKey, half: Half, version: i16, bytes: &[u8]) -> Option<Vec<u8>
                     (ApiKey::$key, Half::Request) => round_trip::<theirs::$request>(version, bytes),
                     (ApiKey::$key, Half::Response) => round_trip::<theirs::$response>(version, bytes),
                 )*
-                // Added after Kafka 4.1.
-                (ApiKey::StreamsGroupHeartbeat | ApiKey::StreamsGroupDescribe, _) => None,
-                (ApiKey::StreamsGroupTopologyDescriptionUpdate | ApiKey::UnregisterController, _) => None,
                 _ => panic!("{key} is missing in this table"),
             }
         };
@@ -114,6 +111,10 @@ fn oracle(key: ApiKey, half: Half, version: i16, bytes: &[u8]) -> Option<Vec<u8>
         DescribeShareGroupOffsets DescribeShareGroupOffsetsRequest DescribeShareGroupOffsetsResponse;
         AlterShareGroupOffsets AlterShareGroupOffsetsRequest AlterShareGroupOffsetsResponse;
         DeleteShareGroupOffsets DeleteShareGroupOffsetsRequest DeleteShareGroupOffsetsResponse;
+        StreamsGroupHeartbeat StreamsGroupHeartbeatRequest StreamsGroupHeartbeatResponse;
+        StreamsGroupDescribe StreamsGroupDescribeRequest StreamsGroupDescribeResponse;
+        StreamsGroupTopologyDescriptionUpdate StreamsGroupTopologyDescriptionUpdateRequest StreamsGroupTopologyDescriptionUpdateResponse;
+        UnregisterController UnregisterControllerRequest UnregisterControllerResponse;
     }
 }
 
@@ -149,30 +150,8 @@ fn every_version_matches_the_oracle() {
             }
         });
     }
-    // The crate supports Kafka 4.1. Newer versions were checked with Kafka's own classes: see testdata/kafka-4.4.txt.
-    let expected = [
-        ("AddRaftVoter", 1),
-        ("ApiVersions", 5),
-        ("DeleteGroups", 3),
-        ("DescribeLogDirs", 5),
-        ("DescribeShareGroupOffsets", 1),
-        ("InitProducerId", 6),
-        ("ListOffsets", 11),
-        ("OffsetCommit", 10),
-        ("OffsetFetch", 10),
-        ("ReadShareGroupStateSummary", 1),
-        ("ShareAcknowledge", 2),
-        ("ShareFetch", 2),
-        ("StreamsGroupDescribe", 0),
-        ("StreamsGroupDescribe", 1),
-        ("StreamsGroupHeartbeat", 0),
-        ("StreamsGroupHeartbeat", 1),
-        ("StreamsGroupTopologyDescriptionUpdate", 0),
-        ("TxnOffsetCommit", 6),
-        ("UnregisterController", 0),
-        ("WriteShareGroupState", 1),
-        ("WriteTxnMarkers", 2),
-    ];
+    // The crate lacks this version. It was checked with Kafka's own classes: see testdata/kafka-4.4.txt.
+    let expected = [("InitProducerId", 6)];
     assert_eq!(unsupported.into_iter().collect::<Vec<_>>(), expected);
 }
 

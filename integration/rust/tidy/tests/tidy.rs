@@ -463,7 +463,6 @@ fn unsafe_code_is_confined_and_explained() {
                 ["uring", "syscall"].iter().any(|module| name.starts_with(&format!("storage/src/io/{module}")));
             let allowed = allowed || name == "protocol/security/src/sasl/gssapi/credential.rs";
             let allowed = allowed || name == "broker/crates/runtime/src/threads/sockets.rs";
-            let allowed = allowed || name == "broker/src/main.rs";
             if !allowed || !explained {
                 problems.push(format!("{name}:{}: {}", number + 1, line.trim()));
             }

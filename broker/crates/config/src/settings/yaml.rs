@@ -89,6 +89,14 @@ impl<'de> Visitor<'de> for NodeVisitor {
         Ok(Node::scalar(value))
     }
 
+    fn visit_i128<E>(self, value: i128) -> Result<Node, E> {
+        Ok(Node::scalar(value))
+    }
+
+    fn visit_u128<E>(self, value: u128) -> Result<Node, E> {
+        Ok(Node::scalar(value))
+    }
+
     fn visit_f64<E>(self, value: f64) -> Result<Node, E> {
         Ok(Node::scalar(value))
     }
@@ -275,6 +283,13 @@ mod tests {
         ];
         let expected = expected.map(|(k, v, o)| (k.to_owned(), v.to_owned(), o)).to_vec();
         assert_eq!(read(text).unwrap(), expected);
+    }
+
+    #[test]
+    fn a_password_of_many_digits_keeps_its_text() {
+        for digits in ["1".repeat(30), format!("-{}", "1".repeat(30)), "1".repeat(50)] {
+            assert_eq!(read(&format!("ssl.key.password: {digits}")).unwrap()[0].1, digits);
+        }
     }
 
     #[test]
