@@ -117,6 +117,8 @@ check_features() {
   [ -z "$differing" ] ||
     fail "add the dev-dependency that enables more features of these to integration/support/features/Cargo.toml:
 $differing"
+  ! cargo tree --locked --package goatq-broker --edges normal --format '{p} {f}' | grep test-support ||
+    fail "a node must be built without test support"
 }
 
 run_linters() {

@@ -37,12 +37,14 @@ pub(crate) mod block_on;
 pub mod blocking;
 mod blocks;
 mod buffers;
+#[cfg(feature = "test-support")]
 pub mod conformance;
 pub mod direct;
 mod os;
 pub mod parallel;
 mod reservation;
 pub(crate) mod scheduler;
+#[cfg(feature = "test-support")]
 pub mod sim;
 mod syscall;
 #[cfg(target_os = "linux")]

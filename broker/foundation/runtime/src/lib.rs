@@ -10,6 +10,7 @@ pub mod connection_table;
 pub mod purgatory;
 pub mod re2;
 pub mod resources;
+#[cfg(feature = "test-support")]
 pub mod script_args;
 pub mod telemetry;
 pub mod threads;

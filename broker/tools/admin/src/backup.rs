@@ -28,6 +28,7 @@ mod references;
 mod replay;
 pub mod repository;
 pub mod restore;
+#[cfg(feature = "test-support")]
 pub mod simulated;
 #[cfg(test)]
 mod tests;
