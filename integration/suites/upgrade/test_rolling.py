@@ -27,6 +27,8 @@ from upgrade.load import PARTITIONS, SINK, SOURCE, Load
 
 # Metadata entries between two snapshots.
 SNAPSHOT_INTERVAL = 5_000
+# A stopping controller chooses its successor, so a move to the other release can take several restarts.
+MAX_HANDOVERS = 10
 
 
 def snapshots(node: Node) -> set[Path]:
@@ -34,8 +36,8 @@ def snapshots(node: Node) -> set[Path]:
 
 
 def gauge(node: Node, name: str) -> int:
-    """Returns a format level. Release 0.1 has no such gauges, and supports level 1."""
-    found = re.search(rf"^{name} (\d+)", node.get("/metrics"), re.MULTILINE)
+    """Returns a gauge. Release 0.1 has none for format levels, and supports level 1."""
+    found = re.search(rf"^{name} (-?\d+)", node.get("/metrics"), re.MULTILINE)
     return int(found[1]) if found else 1
 
 
@@ -103,6 +105,40 @@ class Cluster:
         load.wait_for_progress()
         print(f"  node {index + 1} runs {binary}: {len(load.acknowledged)} records, {load.commits} commits", flush=True)
 
+    def controller(self) -> Node:
+        """Returns the active controller, once all nodes agree on it."""
+        leaders: list[int] = []
+
+        def agree() -> bool:
+            leaders[:] = {gauge(node, "kafka_server_raftmetrics_current_leader") for node in self.nodes}
+            return len(leaders) == 1 and leaders[0] > 0
+
+        until("the nodes agree on the active controller", agree)
+        return self.nodes[leaders[0] - 1]
+
+    def failovers(self) -> int:
+        """Counts the elections that replaced a controller which had not handed over."""
+        return sum(node.output().count("starting an election") for node in self.nodes)
+
+    def move_controller(self, source: str, target: str, load: Load) -> None:
+        """Restarts the active controller until one that runs `source` has handed over to one that runs `target`."""
+        for _ in range(MAX_HANDOVERS):
+            former = self.controller()
+            failovers = self.failovers()
+            epoch = gauge(former, "kafka_server_raftmetrics_current_epoch")
+            former.stop()
+            former.start()
+            former.wait_ready()
+            until("all replicas are in sync", self.is_in_sync)
+            load.wait_for_progress()
+            successor = self.controller()
+            elections = gauge(successor, "kafka_server_raftmetrics_current_epoch") - epoch
+            print(f"  the controller moved from {former.binary} to {successor.binary}", flush=True)
+            is_handover = elections == 1 and self.failovers() == failovers
+            if is_handover and (former.binary, successor.binary) == (source, target):
+                return
+        raise AssertionError(f"no controller that runs {source} handed over to one that runs {target}")
+
     def raise_level(self, succeeds: bool, expected: str) -> None:
         command = [self.new, "cluster", "upgrade", "--bootstrap-server", self.brokers[0]]
         if not succeeds:
@@ -136,6 +172,10 @@ def upgrade_and_roll_back(cluster: Cluster, load: Load) -> None:
     for index in range(3):
         cluster.raise_level(False, "support")
         cluster.replace(index, cluster.new, load)
+        if index == 1:
+            # Among equal logs, a controller chooses the highest id: node 3, which is still old, or else node 2.
+            cluster.move_controller(cluster.old, cluster.new, load)
+            cluster.move_controller(cluster.new, cluster.old, load)
     cluster.write_snapshots()
     print("rolling back", flush=True)
     for index in range(3):
