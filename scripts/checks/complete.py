@@ -14,7 +14,7 @@ SUITES = ROOT / "integration/suites"
 PAGE = ROOT / "docs/internals/testing.md"
 GENERATED = re.compile(r"(?<=<!-- .ci/run table writes from here -->\n).*?(?=<!-- to here -->)", re.DOTALL)
 # These commands of integration/run are no tests.
-TOOLS = {"lint", "python", "isolated", "fixture", "with-s3"}
+TOOLS = {"lint", "python", "isolated", "fixture", "archive", "with-s3"}
 
 
 def find(pattern: str, file: str) -> list[str]:

@@ -1,0 +1,102 @@
+"""Starts the new binary on what each release left after kill -9, and compares it with what the release was given."""
+
+import re
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from random import Random
+
+import pytest
+
+from archives import files, kills, logs
+from archives.sites import Archive
+from archives.state import (
+    access,
+    backups,
+    configs,
+    groups,
+    mirrors,
+    nodes,
+    queues,
+    records,
+    registry,
+    sqs_queues,
+    tiers,
+    transactions,
+)
+from expect import report
+from launcher import Node, goatq_binary, until
+
+each_release = pytest.mark.parametrize("release", files.RELEASES, ids="0.{}".format)
+
+
+@contextmanager
+def unpacked(release: int, folder: Path) -> Iterator[Archive]:
+    archive = files.unpack(release, folder, goatq_binary())
+    with ExitStack() as stack:
+        for site in archive.sites:
+            stack.enter_context(site.closing())
+        yield archive
+
+
+def level(node: Node) -> int:
+    return int(re.findall(r"^goatq_format_level (\d+)", node.get("/metrics"), re.MULTILINE)[0])
+
+
+def start(archive: Archive) -> None:
+    """Starts the nodes that do not run, and waits until all serve."""
+    everyone = [node for site in archive.sites for node in site.nodes.values()]
+    for site in archive.sites:
+        site.start()
+    for node in everyone:
+        node.wait_ready()
+    # ONLY FOR A BINARY THAT DOES NOT RAISE THE LEVEL BY ITSELF: delete the next two lines.
+    assert all(site.goatq("cluster upgrade") for site in archive.sites)
+    until("all nodes have the level", lambda: all(level(node) >= 5 for node in everyone))
+    assert all(level(node) >= 5 for node in everyone)
+
+
+def check_whole(archive: Archive) -> None:
+    site = archive.main
+    site.wait_in_sync()
+    kinds = [transactions, records, configs, access, groups, queues, nodes]
+    if site.release >= 3:
+        kinds += [sqs_queues, registry]
+    for kind in kinds:
+        report(kind.__name__)
+        kind.check(site)
+    for kind in [*kinds, tiers] if site.release >= 2 else kinds:
+        if hasattr(kind, "resume"):
+            report(f"resume {kind.__name__}")
+            kind.resume(site)
+    if archive.source:
+        report("mirror")
+        mirrors.extend(site, archive.source)
+    report("compare")
+    for each in archive.sites:
+        for topic in each.manifest.topics:
+            logs.compare(each, topic)
+        report("verify")
+        nodes.check_undamaged(each)
+
+
+@each_release
+def test_opens_whole(release: int, folder: Path) -> None:
+    with unpacked(release, folder) as archive:
+        start(archive)
+        check_whole(archive)
+        assert all("replayed journal" in node.output() for node in archive.main.nodes.values())
+    if release >= 2:
+        backups.check_restore(archive.main)
+
+
+@each_release
+def test_opens_whole_after_kills(release: int, folder: Path, request: pytest.FixtureRequest) -> None:
+    seed = request.config.getoption("--seed")
+    random = Random(f"{seed} {release}")
+    with unpacked(release, folder) as archive:
+        for kill in kills.plan(random, request.config.getoption("--kill-at")):
+            print(f"--seed={seed}: {kill}")
+            kills.carry_out(archive.main, kill, random)
+        start(archive)
+        check_whole(archive)
