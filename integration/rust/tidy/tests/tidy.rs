@@ -448,7 +448,7 @@ fn targets_without_a_test_binary_have_no_tests() {
 fn modules_that_log_have_a_logger_name() {
     let table = &sources()["broker/foundation/runtime/src/telemetry/loggers/targets.rs"];
     let unnamed = matching_lines(|name, line| {
-        let ["broker", "crates", krate @ ("cluster" | "partition" | "runtime"), "src", module, ..] =
+        let ["broker", _, krate @ ("cluster" | "partition" | "runtime"), "src", module, ..] =
             name.split(['/', '.']).collect::<Vec<_>>()[..]
         else {
             return false;
@@ -477,7 +477,6 @@ fn unsafe_code_is_confined_and_explained() {
                 ["uring", "syscall"].iter().any(|module| name.starts_with(&format!("storage/src/io/{module}")));
             let allowed = allowed || name == "protocol/security/src/sasl/gssapi/credential.rs";
             let allowed = allowed || name == "broker/foundation/runtime/src/threads/sockets.rs";
-            let allowed = allowed || name == "broker/src/main.rs";
             if !allowed || !explained {
                 problems.push(format!("{name}:{}: {}", number + 1, line.trim()));
             }

@@ -25,9 +25,6 @@ keys! { pub(super) KEYS:
     "controller.quorum.auto.join.enable" Boolean Some("false"), Low ReadOnly Any, Honoured
         "Whether an observer controller automatically becomes a voter once it has caught up with the metadata \
          log (KIP-1186).";
-    "format.migration.lost.voters" List Some(""), Low ReadOnly Any, Honoured
-        "The ids of voters that are gone for good. A cluster below format level 5 then raises its level without waiting \
-         for them. It is enough to set this on one running voter.";
     "controller.quorum.bootstrap.servers" List Some(""), High ReadOnly Any, Honoured
         "Controller addresses (host:port) used to discover the quorum; one reachable controller is enough. A \
          controller that sets this without controller.quorum.voters joins as an observer and can be promoted to \
@@ -51,6 +48,9 @@ keys! { pub(super) KEYS:
         "Length of each window for controller mutation quotas, in seconds.";
     "controller.socket.timeout.ms" Int Some("30000"), Medium ReadOnly Any, Inert OWN_RAFT;
     "early.start.listeners" List None, High ReadOnly Any, Inert OWN_START;
+    "format.migration.lost.voters" List Some(""), Low ReadOnly Any, Honoured
+        "The ids of voters that are gone for good. A cluster below format level 5 then raises its level without \
+         waiting for them. It is enough to set this on one running voter.";
     "initial.broker.registration.timeout.ms" Int Some("60000"), Medium ReadOnly Any, Inert
         "A broker that cannot reach the controllers logs a warning and retries indefinitely.";
     "internal.metadata.delete.delay.millis" Long Some("60000"), Low ReadOnly Any, Inert OWN_METADATA_LOG;

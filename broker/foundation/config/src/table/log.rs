@@ -35,9 +35,8 @@ keys! { pub(super) KEYS:
     "log.durability" Text Some("fsync"), High Cluster OneOf(&["fsync", "fsync-majority", "page-cache"]), Honoured
         "Durability of acknowledged records. fsync: records are synced to disk by group commit before they are \
          acknowledged, and survive power loss. fsync-majority: as fsync, but only a majority of the replicas must \
-         have synced, so one slow disk delays no commit. page-cache: records survive only \
-         a process crash, as with Apache \
-         Kafka's defaults, and log.flush.interval.messages and log.flush.interval.ms apply.";
+         have synced, so one slow disk delays no commit. page-cache: records survive only a process crash, as with \
+         Apache Kafka's defaults, and log.flush.interval.messages and log.flush.interval.ms apply.";
     "log.flush.interval.messages" Long Some("9223372036854775807"), High Cluster AtLeast(1), Honoured
         "Number of records after which a page-cache log is synced to disk. With log.durability=fsync, logs are \
          synced before every acknowledgement.";

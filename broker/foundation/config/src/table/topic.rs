@@ -27,8 +27,7 @@ keys! { pub(super) KEYS:
     "durability" Text Some("fsync"), Medium Cluster OneOf(&["fsync", "fsync-majority", "page-cache"]), Honoured
         "Durability of acknowledged records. fsync: records are synced to disk by group commit before they are \
          acknowledged, and survive power loss. fsync-majority: as fsync, but only a majority of the replicas must \
-         have synced, so one slow disk delays no commit. page-cache: records survive only \
-         a process crash, and \
+         have synced, so one slow disk delays no commit. page-cache: records survive only a process crash, and \
          flush.messages and flush.ms apply.";
     "errors.deadletterqueue.group.enable" Boolean Some("false"), Medium Cluster Any, Honoured
         "Whether share groups may use the topic as their dead-letter queue.";
