@@ -67,7 +67,7 @@ Works out, once per render, what follows from the values and from the installed 
 {{- $plan := .Values.plan }}
 {{- $all := deepCopy .Values.listeners }}
 {{- $protocol := $all.interbroker.protocol | default $all.client.protocol }}
-{{- /* Nodes of release 0.1's chart have no inter-broker listener, and must stay reachable during an upgrade. */}}
+{{- /* Plaintext nodes reach each other on the client listener. Another port would part them during an upgrade. */}}
 {{- if and (eq $protocol "PLAINTEXT") (not $all.interbroker.protocol) }}{{ $all = omit $all "interbroker" }}{{ end }}
 {{- if not .Values.externalAccess.enabled }}{{ $all = omit $all "external" }}{{ end }}
 {{- $_ := set $plan "oldListener" ($all.interbroker | default $all.client) }}

@@ -136,7 +136,7 @@ spec:
             - { name: KAFKA_CONTROLLED_SHUTDOWN_MAX_WAIT_MS, value: {{ mul $maxWait 1000 | quote }} }
             - { name: KAFKA_CONTROLLED_SHUTDOWN_DNS_CACHE_MS, value: {{ mul $.Values.rollingRestart.dnsCacheSeconds 1000 | quote }} }
             {{- end }}
-            {{- /* A plaintext broker needs none of these, and an image of release 0.1 would reject them. */}}
+            {{- /* A plaintext broker needs none of these. */}}
             {{- if or $plan.nodeListener.forNodes $plan.nodesLogIn (not $pool.isBroker) }}
             {{- $own := printf "$(POD_NAME).%s:%v" $plan.domain $plan.nodeListener.containerPort }}
             {{- include "goatq.adminEnv" (list $ (ternary $own "" $pool.isBroker)) | nindent 12 }}

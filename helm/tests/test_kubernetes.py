@@ -225,13 +225,13 @@ def test_turn_on_tls_and_sasl_between_nodes() -> None:
 
 def test_upgrade_from_the_last_release() -> None:
     old_chart = Path(os.environ["OLD_CHART"])
-    registry.push_goatq("65933ad", os.environ["GOATQ_OLD"], old_chart)
+    registry.push_goatq("20048650", os.environ["GOATQ_OLD"], old_chart)
     with Release("upgrade") as release:
         client = release.plaintext
-        release.install(SLOW, "--set=controller.replicaCount=3,image.tag=65933ad", chart=old_chart)
+        release.install(SLOW, "--set=controller.replicaCount=3,image.tag=20048650", chart=old_chart)
         create_topic(client)
         with Load(client) as load:
-            load.checkpoint("install 65933ad")
+            load.checkpoint("install 20048650")
             release.upgrade("image.tag=", NO_DNS_WAIT)
             pods = release.pods.existing().values()
             assert {pod.manifest["spec"]["containers"][0]["image"] for pod in pods} == {f"goatq:{registry.CURRENT_TAG}"}
@@ -242,8 +242,8 @@ def test_upgrade_from_the_last_release() -> None:
             release.wait_for_rollout()
             load.checkpoint("roll back")
             release.upgrade("image.tag=", NO_DNS_WAIT)
-            assert "Raised" in release.goatq("cluster upgrade --wait=1m")
-            load.checkpoint("raise the format level")
+            assert "nothing to do" in release.goatq("cluster upgrade --wait=1m")
+            load.checkpoint("upgrade again")
         secure = ("listeners.client.protocol=SASL_SSL", "listeners.controller.protocol=SASL_SSL")
         for change in (["controller.replicaCount=5"], secure):
             with pytest.raises(CommandError, match="cannot change"):

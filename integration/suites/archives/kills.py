@@ -12,6 +12,9 @@ START = "starting goatQ"
 # Patterns of the log lines after which a kill comes, each with its longest delay in seconds. The first start on an
 # archive must log the line on some node.
 LINES = {START: 0.3, "replayed journal": 1.0}
+# The same for data below format level 5, which releases up to 0.6 wrote.
+MIGRATION_LINES = {"this node's data is at format level": 2.0, "raised its format level": 0.1}
+LAST_MIGRATED_RELEASE = 6
 
 
 @dataclass(frozen=True)
@@ -22,11 +25,12 @@ class Kill:
     kills_all: bool
 
 
-def plan(random: Random, line: str | None) -> list[Kill]:
+def plan(random: Random, release: int, line: str | None) -> list[Kill]:
     """Returns a kill in the first start, and one in the start that recovers from it."""
-    first = line or random.choice(list(LINES))
+    lines = MIGRATION_LINES if release <= LAST_MIGRATED_RELEASE else LINES
+    first = line or random.choice(list(lines))
     return [
-        Kill(first, random.uniform(0, LINES.get(first, 0)), random.random() < 0.5),
+        Kill(first, random.uniform(0, lines.get(first, 0)), random.random() < 0.5),
         Kill(START, random.uniform(0, 1), random.random() < 0.5),
     ]
 

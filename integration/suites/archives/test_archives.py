@@ -1,6 +1,8 @@
 """Starts the new binary on what each release left after kill -9, and compares it with what the release was given."""
 
 import re
+import shutil
+import subprocess
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
@@ -25,7 +27,7 @@ from archives.state import (
     transactions,
 )
 from expect import report
-from launcher import Node, goatq_binary, until
+from launcher import Node, environment, goatq_binary, until
 
 each_release = pytest.mark.parametrize("release", files.RELEASES, ids="0.{}".format)
 
@@ -50,9 +52,6 @@ def start(archive: Archive) -> None:
         site.start()
     for node in everyone:
         node.wait_ready()
-    # ONLY FOR A BINARY THAT DOES NOT RAISE THE LEVEL BY ITSELF: delete the next two lines.
-    assert all(site.goatq("cluster upgrade") for site in archive.sites)
-    until("all nodes have the level", lambda: all(level(node) >= 5 for node in everyone))
     assert all(level(node) >= 5 for node in everyone)
 
 
@@ -95,8 +94,50 @@ def test_opens_whole_after_kills(release: int, folder: Path, request: pytest.Fix
     seed = request.config.getoption("--seed")
     random = Random(f"{seed} {release}")
     with unpacked(release, folder) as archive:
-        for kill in kills.plan(random, request.config.getoption("--kill-at")):
+        for kill in kills.plan(random, release, request.config.getoption("--kill-at")):
             print(f"--seed={seed}: {kill}")
             kills.carry_out(archive.main, kill, random)
+        start(archive)
+        check_whole(archive)
+
+
+def wipe(node: Node) -> None:
+    for data in list(node.folder.glob("**/data")):
+        shutil.rmtree(data)
+
+
+def test_a_silent_voter_holds_the_migration_until_it_is_declared_lost(folder: Path) -> None:
+    with unpacked(4, folder) as archive:
+        first, second, _ = archive.main.nodes.values()
+        for node in first, second:
+            node.start()
+        for node in first, second:
+            node.wait_unready("the voters that do not respond: 3.")
+        second.stop()
+        second.settings["format.migration.lost.voters"] = 3
+        second.start()
+        until("the level has risen", lambda: "now keeps its unfinished jobs" in first.output())
+        start(archive)
+        check_whole(archive)
+
+
+def test_a_voter_with_an_empty_disk_does_not_hold_the_migration(folder: Path) -> None:
+    with unpacked(1, folder) as archive:
+        wipe(archive.main.nodes[3])
+        start(archive)
+        check_whole(archive)
+
+
+def test_a_lost_quorum_is_recovered_from_old_data(folder: Path) -> None:
+    with unpacked(1, folder) as archive:
+        survivor, *lost = archive.main.nodes.values()
+        for node in lost:
+            wipe(node)
+        survivor.start()
+        survivor.wait_unready("the voters that do not respond: 2,3.")
+        survivor.stop()
+        command = [goatq_binary(), "cluster", "recover", f"--config={survivor.write_config()}", "--execute"]
+        subprocess.run(command, env=environment(), check=True)
+        survivor.start()
         start(archive)
         check_whole(archive)

@@ -36,9 +36,7 @@ def snapshots(node: Node) -> set[Path]:
 
 
 def gauge(node: Node, name: str) -> int:
-    """Returns a gauge. Release 0.1 has none for format levels, and supports level 1."""
-    found = re.search(rf"^{name} (-?\d+)", node.get("/metrics"), re.MULTILINE)
-    return int(found[1]) if found else 1
+    return int(re.findall(rf"^{name} (-?\d+)", node.get("/metrics"), re.MULTILINE)[0])
 
 
 class Cluster:

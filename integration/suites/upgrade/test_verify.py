@@ -63,7 +63,7 @@ def is_cleaned(node: Node) -> bool:
 @pytest.mark.parametrize("is_killed", [False, True])
 def test_released_data_raises_no_false_alarm(folder: Path, is_killed: bool) -> None:
     with Cluster(folder, SETTINGS, binary=goatq_binary("GOATQ_OLD")) as cluster:
-        # Release 0.1 lacks most commands.
+        # Early releases lack some commands.
         cluster.binary = goatq_binary()
         admin = AdminClient({"bootstrap.servers": cluster.bootstrap, "log_level": 0})
         for name, config in TOPICS.items():

@@ -2,6 +2,7 @@
 
 import os
 import socket
+import urllib.error
 import urllib.request
 from collections.abc import Mapping
 from pathlib import Path
@@ -115,6 +116,19 @@ class Node:
 
     def wait_ready(self) -> None:
         until(f"the node in {self.folder} is ready", self.is_ready)
+
+    def wait_unready(self, reason: str) -> None:
+        """Waits until the node is alive but not ready, and says so with this text."""
+
+        def has_reason() -> bool:
+            try:
+                self.get("/readyz")
+            except urllib.error.HTTPError as refusal:
+                return reason in str(refusal.read(), "utf-8")
+            return False
+
+        until(f"the node in {self.folder} reports '{reason}'", has_reason)
+        self.get("/healthz")
 
     def stop(self) -> None:
         """Shuts the node down, which must succeed."""
