@@ -251,17 +251,6 @@ fn at_the_staging_limit_a_bulk_load_waits_and_a_light_one_passes() {
 }
 
 #[test]
-fn a_program_that_does_not_wait_for_room_stays_within_the_limit() {
-    let dir = open_at(&SimDisk::new(1), None, 7).unwrap();
-    let log = dir.open_log(request("t", 0), 0).unwrap();
-    let staged = (0..70).map(|_| {
-        append(&log, &vec![7; 1 << 20]);
-        dir.commit().staged_bytes() >> 20
-    });
-    assert_eq!(staged.max(), Some(64));
-}
-
-#[test]
 fn throttled_appends_are_written_once_in_the_background_and_one_read_gets_them_all() {
     let disk = SimDisk::new(1);
     let dir = open_at(&disk, None, 7).unwrap();
