@@ -16,6 +16,7 @@ use goatq_metadata::{
     },
     format::{BASE_FORMAT_LEVEL, FORMAT_FEATURE, Gate, LATEST_FORMAT_LEVEL, MIN_FORMAT_LEVEL},
 };
+use goatq_protocol::Uuid;
 use serde::{Deserialize, Serialize};
 
 use super::{Controller, QuorumNode, SubmitError, calls::LeaderRequest};
@@ -158,7 +159,9 @@ impl Controller {
         recorded: &QuorumNode,
         timeout: Duration,
     ) -> Result<Option<FormatSupport>, TransportError> {
-        let node = self.running.members.get(id).unwrap_or_else(|| recorded.clone());
+        let member = self.running.members.get(id).unwrap_or_else(|| recorded.clone());
+        // Any disk may respond. A voter that has lost its disk is admitted only after a migration.
+        let node = QuorumNode { directory_id: Uuid::ZERO, ..member };
         let client = NodeClient { transport: &*self.running.transport, target: id, node: &node, timeout };
         client.call(DescribeFormat::NAME, &DescribeFormat).await
     }
