@@ -75,8 +75,11 @@ def check_whole(archive: Archive) -> None:
     for each in archive.sites:
         for topic in each.manifest.topics:
             logs.compare(each, topic)
-        report("verify")
-        nodes.check_undamaged(each)
+
+
+def check_undamaged(archive: Archive) -> None:
+    for site in archive.sites:
+        nodes.check_undamaged(site)
 
 
 @each_release
@@ -84,6 +87,9 @@ def test_opens_whole(release: int, folder: Path) -> None:
     with unpacked(release, folder) as archive:
         start(archive)
         check_whole(archive)
+        check_undamaged(archive)
+        # After a kill, a follower may have to truncate what the new binary wrote and did not commit.
+        assert not [path for node in archive.main.nodes for path in archive.main.files(node, "*/truncated")]
         assert all("replayed journal" in node.output() for node in archive.main.nodes.values())
     if release >= 2:
         backups.check_restore(archive.main)
@@ -99,6 +105,7 @@ def test_opens_whole_after_kills(release: int, folder: Path, request: pytest.Fix
             kills.carry_out(archive.main, kill, random)
         start(archive)
         check_whole(archive)
+        check_undamaged(archive)
 
 
 def wipe(node: Node) -> None:
@@ -107,7 +114,7 @@ def wipe(node: Node) -> None:
 
 
 def test_a_silent_voter_holds_the_migration_until_it_is_declared_lost(folder: Path) -> None:
-    with unpacked(4, folder) as archive:
+    with unpacked(2, folder) as archive:
         first, second, _ = archive.main.nodes.values()
         for node in first, second:
             node.start()
@@ -119,6 +126,7 @@ def test_a_silent_voter_holds_the_migration_until_it_is_declared_lost(folder: Pa
         until("the level has risen", lambda: "now keeps its unfinished jobs" in first.output())
         start(archive)
         check_whole(archive)
+        check_undamaged(archive)
 
 
 def test_a_voter_with_an_empty_disk_does_not_hold_the_migration(folder: Path) -> None:

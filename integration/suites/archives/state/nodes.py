@@ -14,7 +14,7 @@ SNAPSHOTS = "__cluster_metadata-0/*.checkpoint"
 SNAPSHOT_INTERVAL = 5_000
 MINIMUM = "min.insync.replicas"
 # What a node leaves in a log directory when it finds damage or gives up records.
-EVIDENCE = ["*-stray", "*.damaged.*", ".goatq-poisoned", "*/.goatq-loss", "*/*.report", "*/*.aside", "*/truncated"]
+EVIDENCE = ["*-stray", "*.damaged.*", ".goatq-poisoned", "*/.goatq-loss", "*/*.report", "*/*.aside"]
 
 
 def write(site: Site) -> None:

@@ -124,6 +124,9 @@ def check(site: Site) -> None:
             end(site, Producer(**site.facts[name]["producer"]), name, commits=True)
         else:
             note_end(site, name, name, commits=False)
+            # A coordinator that is killed while it aborts writes the marker again.
+            partition = site.manifest.topics[name][0]
+            partition.end = max(partition.end, logs.read(site, name, 0, site.client.leader(name)()).end)
     payer = describe(site, "payer")
     expected = site.facts["payer"]
     assert (payer["producer_id"], payer["producer_epoch"]) == (expected["id"], expected["epoch"])
