@@ -45,7 +45,7 @@ pub struct BrokerHeartbeat {
 
 impl BrokerHeartbeat {
     /// Returns the directory report if it differs from the broker's registration.
-    pub fn directory_changes(&self, broker: &BrokerImage) -> Option<ReportDirectories> {
+    pub(crate) fn directory_changes(&self, broker: &BrokerImage) -> Option<ReportDirectories> {
         let online = self.directories.clone()?;
         let report = ReportDirectories { id: self.id, epoch: self.epoch, online, cordoned: self.cordoned.clone() };
         report.differs_from(broker).then_some(report)
@@ -199,7 +199,7 @@ impl BrokerSessions {
     }
 
     /// Returns the epoch of a broker that has a session.
-    pub fn epoch(&self, id: i32) -> Option<i64> {
+    pub(crate) fn epoch(&self, id: i32) -> Option<i64> {
         self.sessions.get(&id).map(|session| session.epoch)
     }
 
@@ -275,7 +275,7 @@ impl LostNodes {
     }
 
     /// Returns when a node's lease expires, or `None` if it is not disconnected.
-    pub fn end(&self, id: i32) -> Option<Duration> {
+    pub(crate) fn end(&self, id: i32) -> Option<Duration> {
         self.lost.get(&id).map(|disconnection| disconnection.deadline)
     }
 }

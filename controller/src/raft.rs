@@ -54,7 +54,8 @@ pub type Vote = openraft::Vote<LeaderId<u64, u64>>;
 /// One entry of the log.
 pub type Entry = openraft::type_config::alias::EntryOf<MetadataRaft>;
 /// The payload of an entry.
-pub type Payload = openraft::type_config::alias::PayloadOf<MetadataRaft>;
+#[cfg(test)]
+pub(crate) type Payload = openraft::type_config::alias::PayloadOf<MetadataRaft>;
 /// Voters and learners.
 pub type Membership = openraft::Membership<u64, QuorumNode>;
 /// Voters and learners, with the id of the entry that set them.
@@ -72,7 +73,7 @@ pub fn log_id(term: u64, index: u64) -> LogId {
 pub struct EntryData {
     /// The `changed_index` of the image that the change was decided against. The change is applied only if it still
     /// matches, because another leader may have changed the image since.
-    pub based_on: i64,
+    pub(crate) based_on: i64,
     /// Encoded [`goatq_metadata::record::MetadataRecord`]s.
     pub records: Bytes,
 }

@@ -523,11 +523,6 @@ impl Controller {
         QuorumStatus { failure: self.divergence().or(status.failure), ..status }
     }
 
-    /// Bytes of the metadata log on disk.
-    pub fn log_size(&self) -> u64 {
-        self.running.guard.log.size()
-    }
-
     /// Stops the controller. Queued commands fail with [`SubmitError::Stopped`]; all acknowledged ones are durable.
     /// Idempotent.
     pub async fn shutdown(&self) {

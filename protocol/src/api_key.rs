@@ -41,7 +41,6 @@ macro_rules! api_keys {
         /// An API key, the first field of every request. Keys 4 to 7 were removed in Kafka 4.0.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[repr(i16)]
-        #[allow(missing_docs, reason = "the names are Kafka's")]
         pub enum ApiKey {
             $($key = $id,)*
         }

@@ -150,25 +150,25 @@ impl Default for CacheLimits {
 
 /// Bytes appended to a log after which a checkpoint is due; see
 /// [`Log::checkpoint_due`](crate::log::Log::checkpoint_due).
-pub const CHECKPOINT_BYTES: u64 = 16 << 20;
+pub(crate) const CHECKPOINT_BYTES: u64 = 16 << 20;
 
 /// Limit on the uncheckpointed bytes of all logs in a directory. The logs with the most are checkpointed until the
 /// total is within it. This bounds how much crash recovery has to read, regardless of the number of logs.
-pub const MAX_UNCHECKPOINTED_BYTES: u64 = 512 << 20;
+pub(crate) const MAX_UNCHECKPOINTED_BYTES: u64 = 512 << 20;
 
 /// The time after which a checkpoint is due for any uncheckpointed data.
-pub const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(60);
+pub(crate) const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Maximum number of due checkpoints that one maintenance round writes, longest-waiting logs first. Each syncs about
 /// five files, which competes for the disk with all appends in the directory. With thousands of low-traffic logs,
 /// checkpoints are therefore more than a minute apart, but such logs have little to recover.
-pub const MAX_CHECKPOINTS_PER_ROUND: usize = 64;
+pub(crate) const MAX_CHECKPOINTS_PER_ROUND: usize = 64;
 
 /// Returns the maximum number of deleted logs that one maintenance round removes when `due` are waiting. Some file
 /// systems discard freed blocks in their next commit (mount option `discard`), which delays every sync. At this rate a
 /// thousand logs are removed within a minute, and a hundred thousand within four.
 #[must_use]
-pub fn max_removals_per_round(due: usize) -> usize {
+pub(crate) fn max_removals_per_round(due: usize) -> usize {
     (due / 30).max(16)
 }
 

@@ -59,7 +59,7 @@ impl Reserve {
     }
 
     /// Returns how many bytes may be appended between checks of the free space.
-    pub fn check_interval(&self, space: Space) -> u64 {
+    pub(crate) fn check_interval(&self, space: Space) -> u64 {
         (self.on(space) / 8).clamp(64 << 10, 16 << 20)
     }
 }
@@ -145,7 +145,7 @@ impl DirHealth {
     /// Takes the directory offline until the process restarts, after a mandatory operation ran out of disk space or
     /// file descriptors. The data on disk is intact, so no marker is written and the next startup uses the directory
     /// again.
-    pub fn fail_until_restart(&self, reason: &str) {
+    pub(crate) fn fail_until_restart(&self, reason: &str) {
         self.take_offline(Failure { reason: reason.to_owned(), is_permanent: false });
     }
 
@@ -218,7 +218,7 @@ impl DirHealth {
 
     /// Records an append; call it for each one. Checks the free space every few MiB, with a system call of about a
     /// microsecond.
-    pub fn appended(&self, bytes: u64) {
+    pub(crate) fn appended(&self, bytes: u64) {
         self.stall.on_append();
         let appended = self.appended.fetch_add(bytes, Ordering::Relaxed) + bytes;
         if appended >= self.check_interval.load(Ordering::Relaxed) {

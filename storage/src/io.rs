@@ -4,9 +4,9 @@
 //! |---|---|---|
 //! | [`uring::UringDisk`] | in io_uring rings, each driven by one thread | when the kernel allows io_uring |
 //! | [`blocking::BlockingDisk`] | on a small thread pool | when it does not (most containers) |
-//! | [`sim::SimDisk`] | in memory when polled, driven by a seed | in tests and simulation |
+//! | `sim::SimDisk` | in memory when polled, driven by a seed | in tests and simulation |
 //!
-//! The [`conformance`] suite runs on all three. [`default_disk`] chooses between the first two.
+//! The `conformance` suite runs on all three. [`default_disk`] chooses between the first two.
 //!
 //! Every implementation follows this contract:
 //! - Writes go to the page cache and are immediately visible through every handle. A write is durable only once a
@@ -135,11 +135,6 @@ pub trait Disk: Send + Sync + fmt::Debug {
     /// Moves a file to another directory on the same file system, replacing any file with the new name. Open handles
     /// stay valid. Until both directories are synced, a crash may leave the file under either name, both or neither.
     fn move_file(&self, from: &Path, to: &Path) -> io::Result<()>;
-
-    /// Returns whether a file may be open elsewhere. Real disks cannot rule that out. Kept for existing callers.
-    fn is_held(&self, path: &Path) -> io::Result<bool> {
-        self.open(path, OpenMode::Read).map(|_| true)
-    }
 
     /// Removes a file; open handles keep working. Not durable before the directory is synced.
     fn remove_file(&self, path: &Path) -> io::Result<()>;
@@ -322,13 +317,13 @@ pub fn default_disk() -> Arc<dyn Disk> {
 
 /// Returns the thread-pool disk: only Linux has io_uring.
 #[cfg(not(target_os = "linux"))]
-pub fn default_disk() -> Arc<dyn Disk> {
+pub(crate) fn default_disk() -> Arc<dyn Disk> {
     Arc::new(blocking::BlockingDisk::new(BLOCKING_THREADS))
 }
 
 /// Returns whether an error was caused by the process's or the system's open file limit. That is not a disk failure:
 /// nothing was opened and no data is lost.
-pub fn is_out_of_descriptors(error: &io::Error) -> bool {
+pub(crate) fn is_out_of_descriptors(error: &io::Error) -> bool {
     [Errno::MFILE, Errno::NFILE].iter().any(|errno| error.raw_os_error() == Some(errno.raw_os_error()))
 }
 

@@ -289,16 +289,6 @@ impl Log {
         self.plan_read(Range { offset, upper_bound, max_bytes, min_one_batch }, |state| state.start)
     }
 
-    /// Like [`Self::read`] with `min_one_batch`. Kept for existing callers.
-    pub fn read_in_background(
-        self: &Arc<Self>,
-        offset: i64,
-        max_bytes: usize,
-        upper_bound: i64,
-    ) -> Result<LogSlice, ReadError> {
-        self.read(offset, max_bytes, upper_bound, true)
-    }
-
     /// Like [`Self::read`] with `min_one_batch`, but also reads below the log start offset, until [`Self::retain`] has
     /// deleted the segment.
     pub fn read_deleted(self: &Arc<Self>, offset: i64, max_bytes: usize, upper: i64) -> Result<LogSlice, ReadError> {

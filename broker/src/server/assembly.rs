@@ -110,27 +110,27 @@ impl RunningNode {
     }
 
     /// Returns the bound address of each controller listener, by listener name.
-    pub fn quorum_addresses(&self) -> &BTreeMap<String, SocketAddr> {
+    pub(crate) fn quorum_addresses(&self) -> &BTreeMap<String, SocketAddr> {
         &self.quorum_addresses
     }
 
     /// Returns the bound address of each client listener, by listener name.
-    pub fn addresses(&self) -> &BTreeMap<String, SocketAddr> {
+    pub(crate) fn addresses(&self) -> &BTreeMap<String, SocketAddr> {
         &self.addresses
     }
 
     /// Returns the address of the metrics and health endpoints, if enabled.
-    pub fn http_address(&self) -> Option<SocketAddr> {
+    pub(crate) fn http_address(&self) -> Option<SocketAddr> {
         self.http_address
     }
 
     /// Returns the address of the schema registry, if enabled.
-    pub fn schema_registry_address(&self) -> Option<SocketAddr> {
+    pub(crate) fn schema_registry_address(&self) -> Option<SocketAddr> {
         self.schema_registry_address
     }
 
     /// Returns the address of the SQS API, if enabled.
-    pub fn sqs_address(&self) -> Option<SocketAddr> {
+    pub(crate) fn sqs_address(&self) -> Option<SocketAddr> {
         self.sqs.as_ref().map(|port| port.address)
     }
 

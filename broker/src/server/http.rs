@@ -51,13 +51,13 @@ use scrapes::UnreadScrapes;
 
 /// State shared by the HTTP handlers.
 #[derive(Clone)]
-pub struct HttpState {
+pub(crate) struct HttpState {
     /// The node's phase.
-    pub health: Arc<Health>,
+    pub(crate) health: Arc<Health>,
     /// The metrics exposed at `/metrics`.
-    pub metrics: Arc<Metrics>,
+    pub(crate) metrics: Arc<Metrics>,
     /// Used to rotate quantile windows.
-    pub clock: Arc<dyn Clock>,
+    pub(crate) clock: Arc<dyn Clock>,
     /// Runs the `/metrics` encoding, which takes milliseconds with thousands of partitions.
     offload: Offload,
     /// Serializes scrapes so that they never occupy more than one thread.

@@ -41,8 +41,9 @@ mod tests;
 
 pub use leader_racks::{LEADER_RACK, LeaderRacks};
 pub use schedule::{BalanceSchedule, DueWork};
+pub(crate) use settings::drained;
 pub use settings::in_maintenance;
-pub use settings::{BalanceMode, BalanceSettings, DRAIN, MAINTENANCE, drained};
+pub use settings::{BalanceMode, BalanceSettings, DRAIN, MAINTENANCE};
 
 use safeguards::{Hold, Safeguards};
 use state::State;
@@ -268,7 +269,7 @@ pub struct ReplicaChange {
     /// The target replicas in order of preference; as many as in `from`.
     pub to: Vec<i32>,
     /// The reason for the change.
-    pub reason: Reason,
+    pub(crate) reason: Reason,
     /// Bytes that each new replica must fetch.
     pub bytes: u64,
 }
@@ -296,7 +297,7 @@ pub fn plan(load: &Load, goals: Goals, limits: &Limits) -> Plan {
 }
 
 /// Like [`plan`], for a cluster whose topics may prefer a rack for their leaders.
-pub fn plan_with_racks(load: &Load, leader_racks: &LeaderRacks, goals: Goals, limits: &Limits) -> Plan {
+pub(crate) fn plan_with_racks(load: &Load, leader_racks: &LeaderRacks, goals: Goals, limits: &Limits) -> Plan {
     let mut state = State::new(load, leader_racks, None, limits);
     pursue(&mut state, goals);
     state.plan()

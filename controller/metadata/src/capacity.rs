@@ -25,7 +25,7 @@ pub struct Capacity {
 }
 
 impl Capacity {
-    pub const UNLIMITED: Self = Self { bytes: usize::MAX, replicas_per_broker: usize::MAX };
+    pub(crate) const UNLIMITED: Self = Self { bytes: usize::MAX, replicas_per_broker: usize::MAX };
 }
 
 /// What an image uses of the capacity. Moving to another image costs as much as the two differ.

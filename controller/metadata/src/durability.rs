@@ -76,7 +76,7 @@ impl Durability {
 /// Whether a replica has lost records that it had synced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Loss {
+pub(crate) enum Loss {
     Possible,
     Certain,
 }
@@ -85,13 +85,13 @@ pub enum Loss {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Marks {
     /// The eligible replicas that may have lost committed records from memory, with the syncs that those records had.
-    pub crashed: BTreeMap<i32, usize>,
+    pub(crate) crashed: BTreeMap<i32, usize>,
     /// The replicas whose logs prove nothing until they have rejoined the ISR.
-    pub lossy: BTreeMap<i32, Loss>,
+    pub(crate) lossy: BTreeMap<i32, Loss>,
     /// The replicas that have yet to sync what was committed with fewer syncs than now, with that number.
-    pub changing: BTreeMap<i32, usize>,
+    pub(crate) changing: BTreeMap<i32, usize>,
     /// The partition epoch in which the number last rose.
-    pub changed_in: i32,
+    pub(crate) changed_in: i32,
 }
 
 impl Marks {
@@ -161,7 +161,7 @@ impl Marks {
     }
 
     /// Whether other disks may have to supply committed records that this replica has acknowledged.
-    pub fn relies_on_others(&self, replica: i32) -> bool {
+    pub(crate) fn relies_on_others(&self, replica: i32) -> bool {
         self.is_crashed(replica) || self.changing.contains_key(&replica)
     }
 }

@@ -48,7 +48,7 @@ pub struct Elected {
     /// The leader, or [`NO_LEADER`] if no replica can lead.
     pub leader: i32,
     /// Whether the leader may lack acknowledged records. If so, the ISR is reset to just the leader.
-    pub unclean: bool,
+    pub(crate) unclean: bool,
 }
 
 /// Elects a leader among the replicas for which `alive` returns true.
@@ -95,9 +95,9 @@ pub struct Reassigned {
     /// The target replicas in preference order, followed by the removing replicas.
     pub replicas: Vec<i32>,
     /// The replicas being added, in ascending order.
-    pub adding: Vec<i32>,
+    pub(crate) adding: Vec<i32>,
     /// The replicas being removed, in ascending order.
-    pub removing: Vec<i32>,
+    pub(crate) removing: Vec<i32>,
 }
 
 impl Reassigned {
@@ -173,13 +173,13 @@ impl<'a> Change<'a> {
 
     /// Lets these brokers lead only if no other ISR member can.
     #[must_use]
-    pub fn avoiding(self, avoided: BTreeSet<i32>) -> Self {
+    pub(crate) fn avoiding(self, avoided: BTreeSet<i32>) -> Self {
         Self { avoided, ..self }
     }
 
     /// Lets these brokers take over a leadership before other ISR members.
     #[must_use]
-    pub fn favoring(self, favored: BTreeSet<i32>) -> Self {
+    pub(crate) fn favoring(self, favored: BTreeSet<i32>) -> Self {
         Self { favored, ..self }
     }
 
@@ -224,7 +224,7 @@ impl<'a> Change<'a> {
 
     /// Assigns a replica to a log directory.
     #[must_use]
-    pub fn in_directory(mut self, replica: i32, directory: Uuid) -> Self {
+    pub(crate) fn in_directory(mut self, replica: i32, directory: Uuid) -> Self {
         let index = self.after.replicas.iter().position(|other| *other == replica);
         if let Some(known) = index.and_then(|index| self.after.directories.get_mut(index)) {
             *known = directory;
@@ -237,7 +237,7 @@ impl<'a> Change<'a> {
 
     /// Marks the replica as lost and takes it [offline](Self::offline) if it is in one of the failed directories.
     #[must_use]
-    pub fn directories_lost(self, replica: i32, lost: &[Uuid], alive: impl Fn(i32) -> bool) -> Self {
+    pub(crate) fn directories_lost(self, replica: i32, lost: &[Uuid], alive: impl Fn(i32) -> bool) -> Self {
         match self.after.directory(replica) {
             Some(directory) if lost.contains(&directory) => {
                 self.in_directory(replica, LOST_DIRECTORY).offline(replica, alive)
@@ -316,7 +316,7 @@ impl<'a> Change<'a> {
     }
 
     /// Holds an election.
-    pub fn elect(&mut self, alive: impl Fn(i32) -> bool, election_type: ElectionType) {
+    pub(crate) fn elect(&mut self, alive: impl Fn(i32) -> bool, election_type: ElectionType) {
         let is_unmarked = |replica| alive(replica) && !self.marks.is_crashed(replica);
         let in_sync_among = |is_candidate: &dyn Fn(i32) -> bool| {
             let may_lead = |replica| is_unmarked(replica) && !self.avoided.contains(&replica) && is_candidate(replica);
@@ -343,12 +343,12 @@ impl<'a> Change<'a> {
     }
 
     /// Returns a replica's directory after the change, or the zero id if its broker has not assigned one.
-    pub fn directory(&self, replica: i32) -> Uuid {
+    pub(crate) fn directory(&self, replica: i32) -> Uuid {
         self.after.directory(replica).unwrap_or(Uuid::ZERO)
     }
 
     /// Returns the partition without the change.
-    pub fn before(&self) -> &'a PartitionImage {
+    pub(crate) fn before(&self) -> &'a PartitionImage {
         self.before
     }
 
@@ -358,17 +358,17 @@ impl<'a> Change<'a> {
     }
 
     /// Whether the leader may lack acknowledged records.
-    pub fn is_unclean(&self) -> bool {
+    pub(crate) fn is_unclean(&self) -> bool {
         self.unclean
     }
 
     /// Returns the ISR after the change.
-    pub fn isr(&self) -> &[i32] {
+    pub(crate) fn isr(&self) -> &[i32] {
         &self.after.isr
     }
 
     /// Whether the change bumps the leader epoch, for a new or re-elected leader.
-    pub fn bumps_leader_epoch(&self) -> bool {
+    pub(crate) fn bumps_leader_epoch(&self) -> bool {
         self.before.leader != self.after.leader || (self.force_epoch_bump && self.after.has_leader())
     }
 
@@ -385,7 +385,8 @@ impl<'a> Change<'a> {
     }
 
     /// Builds the record, or returns `None` if nothing changed.
-    pub fn record(self, topic_id: Uuid, partition_id: i32) -> Option<PartitionChangeRecord> {
+    #[cfg(test)]
+    pub(crate) fn record(self, topic_id: Uuid, partition_id: i32) -> Option<PartitionChangeRecord> {
         self.finish(topic_id, partition_id).0
     }
 

@@ -22,7 +22,7 @@ impl Entropy {
     }
 
     /// Returns a number below `bound`, or 0 if `bound` is 0.
-    pub fn below(&mut self, bound: usize) -> usize {
+    pub(crate) fn below(&mut self, bound: usize) -> usize {
         if bound == 0 { 0 } else { self.rng.random_range(0..bound) }
     }
 
@@ -42,7 +42,7 @@ impl Entropy {
     }
 
     /// Generates a cluster id in Kafka's text format.
-    pub fn cluster_id(&mut self) -> String {
+    pub(crate) fn cluster_id(&mut self) -> String {
         self.uuid().to_string()
     }
 }

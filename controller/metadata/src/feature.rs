@@ -14,7 +14,7 @@ pub const METADATA_VERSION: &str = "metadata.version";
 /// The kind of quorum: 1 has voters with directory ids that change at run time (KIP-853).
 pub const KRAFT_VERSION: &str = "kraft.version";
 /// Transactions: 2 bumps the epoch with each one (KIP-890).
-pub const TRANSACTION_VERSION: &str = "transaction.version";
+pub(crate) const TRANSACTION_VERSION: &str = "transaction.version";
 /// Groups: 1 has the consumer group protocol (KIP-848).
 pub const GROUP_VERSION: &str = "group.version";
 /// Eligible leader replicas (KIP-966).
@@ -25,11 +25,11 @@ pub const SHARE_VERSION: &str = "share.version";
 pub const STREAMS_VERSION: &str = "streams.version";
 
 /// The newest metadata version, "4.4-IV2".
-pub const METADATA_VERSION_LATEST: i16 = 33;
+pub(crate) const METADATA_VERSION_LATEST: i16 = 33;
 /// The metadata version of a new cluster, "4.3-IV0": the newest that the tools of Kafka 4.3 can name.
 const METADATA_VERSION_INITIAL: i16 = 30;
 /// The oldest metadata version, "3.3-IV3".
-pub const METADATA_VERSION_MIN: i16 = 7;
+pub(crate) const METADATA_VERSION_MIN: i16 = 7;
 
 /// Levels of one feature.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,7 +50,7 @@ pub struct SupportedFeatures {
 
 impl SupportedFeatures {
     /// Creates a set with exactly these features.
-    pub fn new(ranges: impl IntoIterator<Item = (&'static str, FeatureRange)>) -> Self {
+    pub(crate) fn new(ranges: impl IntoIterator<Item = (&'static str, FeatureRange)>) -> Self {
         SupportedFeatures {
             ranges: ranges.into_iter().map(|(name, range)| (ByteString::from_static(name), range)).collect(),
         }
@@ -80,7 +80,7 @@ impl SupportedFeatures {
     }
 
     /// Returns a feature's supported levels, or `None` if it is unsupported.
-    pub fn get(&self, name: &str) -> Option<FeatureRange> {
+    pub(crate) fn get(&self, name: &str) -> Option<FeatureRange> {
         self.ranges.get(name).copied()
     }
 
@@ -88,15 +88,4 @@ impl SupportedFeatures {
     pub fn iter(&self) -> impl Iterator<Item = (&ByteString, FeatureRange)> + '_ {
         self.ranges.iter().map(|(name, range)| (name, *range))
     }
-}
-
-/// Returns the name of a metadata version, such as "4.4-IV2", or `None` outside the supported range.
-pub fn metadata_version_name(level: i16) -> Option<&'static str> {
-    const NAMES: [&str; 27] = [
-        "3.3-IV3", "3.4-IV0", "3.5-IV0", "3.5-IV1", "3.5-IV2", "3.6-IV0", "3.6-IV1", "3.6-IV2", "3.7-IV0", "3.7-IV1",
-        "3.7-IV2", "3.7-IV3", "3.7-IV4", "3.8-IV0", "3.9-IV0", "4.0-IV0", "4.0-IV1", "4.0-IV2", "4.0-IV3", "4.1-IV0",
-        "4.1-IV1", "4.2-IV0", "4.2-IV1", "4.3-IV0", "4.4-IV0", "4.4-IV1", "4.4-IV2",
-    ];
-    let position = usize::try_from(level.checked_sub(METADATA_VERSION_MIN)?).ok()?;
-    NAMES.get(position).copied()
 }

@@ -35,7 +35,7 @@ pub use features::FeaturesImage;
 pub use mirrors::{MirrorsImage, ProducerIdRanges};
 pub use records::records;
 pub use remote::RemoteLogsImage;
-pub use removals::Removal;
+pub(crate) use removals::Removal;
 pub use removals::RemovalHistory;
 pub use topics::{LOST_DIRECTORY, NO_LEADER, PartitionImage, TopicImage, TopicsImage};
 

@@ -105,7 +105,7 @@ struct Candidate {
 ///
 /// The same brokers and the same randomness give the same placement. Takes time and memory in proportion to the result:
 /// callers bound `partitions`.
-pub fn place(
+pub(crate) fn place(
     brokers: &BrokersImage,
     drained: &BTreeSet<i32>,
     partitions: usize,
@@ -132,7 +132,7 @@ pub fn place(
 
 /// Puts a broker of `rack` first in each partition. If a partition has none, one replaces its first replica. Does
 /// nothing if no usable broker of that rack may lead.
-pub fn lead_from_rack(brokers: &BrokersImage, drained: &BTreeSet<i32>, rack: &str, partitions: &mut [Vec<i32>]) {
+pub(crate) fn lead_from_rack(brokers: &BrokersImage, drained: &BTreeSet<i32>, rack: &str, partitions: &mut [Vec<i32>]) {
     let in_rack = brokers.iter().filter(|broker| broker.rack.as_deref() == Some(rack.trim()));
     let usable = in_rack.filter(|broker| broker.may_lead() && !broker.is_cordoned() && !drained.contains(&broker.id));
     let mut leader_counts: BTreeMap<i32, usize> = usable.map(|broker| (broker.id, 0)).collect();
@@ -205,7 +205,7 @@ impl Placer {
 
 /// Validates a manual assignment for a partition whose replicas are now `current`. `expected` is the replication factor
 /// of earlier partitions.
-pub fn check_assignment(
+pub(crate) fn check_assignment(
     brokers: &BrokersImage,
     current: &[i32],
     replicas: &[i32],
@@ -237,7 +237,7 @@ pub fn check_assignment(
 
 /// Returns the log directory for a new replica: the broker's only directory, or its only uncordoned one. Otherwise
 /// returns the zero id, and the broker chooses.
-pub fn directory_of(broker: Option<&BrokerImage>) -> Uuid {
+pub(crate) fn directory_of(broker: Option<&BrokerImage>) -> Uuid {
     let Some(broker) = broker else { return Uuid::ZERO };
     let mut open = broker.log_dirs.iter().filter(|directory| !broker.cordoned_dirs.contains(directory));
     match (broker.log_dirs.as_slice(), open.next(), open.next()) {

@@ -9,7 +9,7 @@ use goatq_protocol::Uuid;
 use serde::{Deserialize, Serialize};
 
 /// Maximum name length in bytes. With a partition suffix, it still fits a 255-byte file name.
-pub const MAX_TOPIC_NAME: usize = 249;
+pub(crate) const MAX_TOPIC_NAME: usize = 249;
 
 /// The topic that holds the metadata log. No client may create it.
 pub const METADATA_TOPIC: &str = "__cluster_metadata";
@@ -56,7 +56,7 @@ pub fn check(name: &str) -> Result<(), TopicNameError> {
 }
 
 /// Normalizes a name as metrics do, replacing dots with underscores. Returns `None` if it has neither character.
-pub fn fold(name: &str) -> Option<ByteString> {
+pub(crate) fn fold(name: &str) -> Option<ByteString> {
     name.contains(['.', '_']).then(|| name.replace('.', "_").into())
 }
 

@@ -10,11 +10,11 @@ use serde::{Deserialize, Serialize};
 use super::{Membership, QuorumNode};
 
 /// Maximum number of observers (Raft learners).
-pub const MAX_LEARNERS: usize = 10_000;
+pub(crate) const MAX_LEARNERS: usize = 10_000;
 
 /// The action for a node that announces its endpoints and directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Admission {
+pub(crate) enum Admission {
     /// The membership is already up to date.
     Known,
     /// Add the node as an observer.
@@ -71,7 +71,7 @@ fn to_node_id(id: u64) -> i32 {
 ///
 /// # Errors
 /// See [`Refusal`].
-pub fn admit(membership: &Membership, id: i32, node: &QuorumNode) -> Result<Admission, Refusal> {
+pub(crate) fn admit(membership: &Membership, id: i32, node: &QuorumNode) -> Result<Admission, Refusal> {
     let raft_id = u64::try_from(id).map_err(|_| Refusal::Id(id))?;
     let directory = node.directory_id;
     if directory.is_reserved() {

@@ -67,7 +67,7 @@ pub enum EntryError {
 }
 
 /// Encodes an entry.
-pub fn encode(entry: &Entry) -> Result<Batch, EntryError> {
+pub(crate) fn encode(entry: &Entry) -> Result<Batch, EntryError> {
     let term = entry.log_id.leader_id.term;
     let index = entry.log_id.index;
     let position = EntryError::Position { term, index };
@@ -101,7 +101,7 @@ fn encode_data(data: &EntryData) -> Bytes {
 }
 
 /// Decodes an entry and verifies the batch CRC.
-pub fn decode(batch: &Batch) -> Result<Entry, EntryError> {
+pub(crate) fn decode(batch: &Batch) -> Result<Entry, EntryError> {
     let header = batch.header();
     let offset = header.base_offset;
     let content = |reason: &str| EntryError::Content { offset, reason: reason.to_owned() };

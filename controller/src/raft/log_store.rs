@@ -11,10 +11,7 @@ use std::{
     collections::VecDeque,
     fmt, io,
     path::{Path, PathBuf},
-    sync::{
-        Arc,
-        atomic::{AtomicBool, AtomicU64, Ordering},
-    },
+    sync::{Arc, atomic::AtomicBool},
 };
 
 use goatq_protocol::Uuid;
@@ -41,7 +38,7 @@ use crate::service::MetadataStorage;
 pub(crate) use reader::last_entry_id;
 
 /// Directory of the metadata log within its log directory.
-pub const DIRECTORY: &str = "__cluster_metadata-0";
+pub(crate) const DIRECTORY: &str = "__cluster_metadata-0";
 /// Marker file next to that directory, recording that a metadata log was created.
 pub(crate) const MARKER_FILE: &str = ".goatq-metadata";
 
@@ -126,8 +123,6 @@ struct Shared {
     flushing: Arc<FlushTracker>,
     vote: Mutex<Option<VoteOf<MetadataRaft>>>,
     writes: PendingWrites,
-    /// The size of the log after the last change.
-    size: AtomicU64,
     offload: bool,
     dir: PathBuf,
     purged: Mutex<Option<LogId>>,
@@ -220,13 +215,11 @@ impl LogStore {
         log.forget_loss().map_err(io_error)?;
         flushing.durable.send_modify(|durable| durable.end = log.durable_end());
         let vote = Mutex::new(state.state().vote);
-        let size = AtomicU64::new(log.size());
         let shared = Shared {
             log,
             flushing,
             vote,
             writes: PendingWrites::default(),
-            size,
             offload: storage.offload,
             dir: directory(storage),
             purged: Mutex::new(state.state().purged),
@@ -238,12 +231,12 @@ impl LogStore {
     }
 
     /// Returns the underlying log, for reading its size and closing it.
-    pub fn log(&self) -> &Arc<Log> {
+    pub(crate) fn log(&self) -> &Arc<Log> {
         &self.shared.log
     }
 
     /// The id of the last entry that was purged.
-    pub fn purged(&self) -> Option<LogId> {
+    pub(crate) fn purged(&self) -> Option<LogId> {
         self.state.state().purged
     }
 
@@ -294,7 +287,7 @@ impl LogStore {
     /// Runs a blocking change to the log.
     async fn change(&self, call: impl FnOnce(&Log) -> io::Result<()> + Send + 'static) -> io::Result<()> {
         let (shared, _pending) = (self.shared.clone(), self.shared.writes.begin());
-        let change = move || call(&shared.log).map(|()| shared.size.store(shared.log.size(), Ordering::Relaxed));
+        let change = move || call(&shared.log);
         self.fail_dir_on_error(blocking(self.shared.offload, change).await)
     }
 }

@@ -87,7 +87,7 @@ struct NodePart {
 }
 
 /// Encodes a membership.
-pub fn encode(membership: &Membership) -> Result<Bytes, EncodeError> {
+pub(crate) fn encode(membership: &Membership) -> Result<Bytes, EncodeError> {
     let configs = membership
         .get_joint_config()
         .iter()
@@ -105,7 +105,7 @@ pub fn encode(membership: &Membership) -> Result<Bytes, EncodeError> {
 }
 
 /// Decodes the output of [`encode`].
-pub fn decode(bytes: Bytes) -> Result<Membership, MembershipFault> {
+pub(crate) fn decode(bytes: Bytes) -> Result<Membership, MembershipFault> {
     let value = MembershipValue::from_bytes(bytes, 0)?;
     let configs: Vec<BTreeSet<u64>> =
         value.configs.iter().map(|config| config.voters.iter().map(|id| id.cast_unsigned()).collect()).collect();

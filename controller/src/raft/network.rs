@@ -101,9 +101,9 @@ impl LeaderCall {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CallResponse {
     /// The JSON response or the error.
-    pub result: Result<Bytes, SubmitError>,
+    pub(crate) result: Result<Bytes, SubmitError>,
     /// The responder's applied index. A node that has applied this index sees the effect of the call.
-    pub applied: i64,
+    pub(crate) applied: i64,
 }
 
 /// A node's response to an append.

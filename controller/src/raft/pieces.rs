@@ -51,11 +51,11 @@ pub enum Assembled {
 #[error("invalid chunk of {len} bytes at offset {offset} for a snapshot of {total} bytes")]
 pub struct WrongPiece {
     /// The chunk offset.
-    pub offset: u64,
+    pub(crate) offset: u64,
     /// The chunk size.
-    pub len: usize,
+    pub(crate) len: usize,
     /// The snapshot size.
-    pub total: u64,
+    pub(crate) total: u64,
 }
 
 impl Assembly {

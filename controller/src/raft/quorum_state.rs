@@ -31,25 +31,25 @@ const USED_BYTES: usize = 4 + 2 + 8 + 4 + 16 + 18 + 17 + 17 + 8 + 4;
 
 /// The contents of the file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct QuorumState {
+pub(crate) struct QuorumState {
     /// The node id. A mismatch means that a disk was swapped.
-    pub node_id: u32,
+    pub(crate) node_id: u32,
     /// The log directory id, checked in the same way.
-    pub directory_id: Uuid,
+    pub(crate) directory_id: Uuid,
     /// The last vote given or leader accepted.
-    pub vote: Option<Vote>,
+    pub(crate) vote: Option<Vote>,
     /// A lower bound on the last committed entry.
-    pub committed: Option<LogId>,
+    pub(crate) committed: Option<LogId>,
     /// The last entry purged from the log because a snapshot covers it.
-    pub purged: Option<LogId>,
+    pub(crate) purged: Option<LogId>,
     /// The recovery point. Entries below this index were durable, so corruption there is bit rot and not a torn tail.
     /// It is lowered before truncation.
-    pub proven: u64,
+    pub(crate) proven: u64,
 }
 
 /// The open file with its content.
 #[derive(Debug)]
-pub struct QuorumStateFile {
+pub(crate) struct QuorumStateFile {
     pub(super) slots: StateSlots,
     state: QuorumState,
     sequence: u64,
@@ -113,7 +113,7 @@ pub(super) fn newest(bytes: &[u8]) -> Option<(usize, (u64, QuorumState))> {
 
 impl QuorumStateFile {
     /// Opens the file, or creates it with the given identity. Blocks.
-    pub fn open(disk: &dyn Disk, dir: &Path, node_id: u32, directory_id: Uuid) -> io::Result<QuorumStateFile> {
+    pub(crate) fn open(disk: &dyn Disk, dir: &Path, node_id: u32, directory_id: Uuid) -> io::Result<QuorumStateFile> {
         let path = dir.join(FILE_NAME);
         let exists = disk.exists(&path)?;
         if !exists {
@@ -140,12 +140,12 @@ impl QuorumStateFile {
     }
 
     /// Returns the current state.
-    pub fn state(&self) -> &QuorumState {
+    pub(crate) fn state(&self) -> &QuorumState {
         &self.state
     }
 
     /// Writes a state; it is durable when this returns. After an error the file must not be written again.
-    pub async fn save(&mut self, state: QuorumState) -> io::Result<()> {
+    pub(crate) async fn save(&mut self, state: QuorumState) -> io::Result<()> {
         self.state = state;
         blocking(self.offload, self.next_write()).await?.sync().await?;
         self.synced_slot = 1 - self.synced_slot;
@@ -154,7 +154,8 @@ impl QuorumStateFile {
     }
 
     /// Writes the commit index and recovery point without a sync. Blocks.
-    pub fn note(&mut self, committed: Option<LogId>, proven: u64) -> io::Result<()> {
+    #[cfg(test)]
+    pub(crate) fn note(&mut self, committed: Option<LogId>, proven: u64) -> io::Result<()> {
         self.prepare_note(committed, proven)().map(drop)
     }
 

@@ -41,7 +41,7 @@ const RETAINED_SNAPSHOTS: usize = 2;
 pub(super) const SUFFIX: &str = ".checkpoint";
 
 /// Maximum size in bytes of a snapshot that is read or received.
-pub const MAX_SNAPSHOT: u64 = 4 << 30;
+pub(crate) const MAX_SNAPSHOT: u64 = 4 << 30;
 
 /// Snapshot data from a file or from another node.
 #[derive(Clone, Debug)]
@@ -64,11 +64,6 @@ impl SnapshotData {
             SnapshotData::Memory(bytes) => bytes.len() as u64,
             SnapshotData::File { len, .. } => *len,
         }
-    }
-
-    /// Whether the snapshot is empty.
-    pub fn is_empty(&self) -> bool {
-        self.len() == 0
     }
 
     /// Reads `len` bytes at `offset`, or fewer at the end.
@@ -198,7 +193,7 @@ impl Reader {
 }
 
 /// Decodes the output of [`encode`].
-pub fn decode(bytes: Bytes) -> io::Result<SnapshotContent> {
+pub(crate) fn decode(bytes: Bytes) -> io::Result<SnapshotContent> {
     let mut reader = Reader { remaining: bytes };
     let mut content = decode_header(reader.block()?)?;
     let applied_index = content.image.applied_index;
@@ -304,7 +299,7 @@ impl SnapshotStore {
     }
 
     /// Opens the newest snapshot. Blocks.
-    pub fn current(&self) -> io::Result<Option<(SnapshotMeta, SnapshotData)>> {
+    pub(crate) fn current(&self) -> io::Result<Option<(SnapshotMeta, SnapshotData)>> {
         let Some((meta, path)) = &self.current else { return Ok(None) };
         let file = self.disk.open(path, OpenMode::Read)?;
         let len = file.len()?;
@@ -312,7 +307,7 @@ impl SnapshotStore {
     }
 
     /// Saves a snapshot durably and removes all but the two newest.
-    pub async fn save(&mut self, meta: SnapshotMeta, bytes: &Bytes) -> io::Result<SnapshotData> {
+    pub(crate) async fn save(&mut self, meta: SnapshotMeta, bytes: &Bytes) -> io::Result<SnapshotData> {
         let Some(last) = meta.last_log_id else {
             // An empty snapshot need not be saved.
             return Ok(SnapshotData::Memory(bytes.clone()));

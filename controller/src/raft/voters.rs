@@ -81,7 +81,7 @@ fn is_voter(membership: &Membership, id: u64) -> bool {
 ///
 /// # Errors
 /// Only [`VoterError::Lagging`] is retriable.
-pub fn add(membership: &Membership, id: i32, directory: Uuid, caught_up: bool) -> Result<u64, VoterError> {
+pub(crate) fn add(membership: &Membership, id: i32, directory: Uuid, caught_up: bool) -> Result<u64, VoterError> {
     let raft_id = validate(id, directory)?;
     if is_voter(membership, raft_id) {
         return Err(VoterError::Duplicate(id));
@@ -94,7 +94,7 @@ pub fn add(membership: &Membership, id: i32, directory: Uuid, caught_up: bool) -
 ///
 /// # Errors
 /// See [`VoterError`].
-pub fn remove(membership: &Membership, id: i32, directory: Uuid) -> Result<u64, VoterError> {
+pub(crate) fn remove(membership: &Membership, id: i32, directory: Uuid) -> Result<u64, VoterError> {
     let raft_id = to_raft_id(id)?;
     // A voter that stopped before it announced its directory has the zero id.
     let known = membership.get_node(&raft_id).is_some_and(|node| node.directory_id == directory);
@@ -115,7 +115,7 @@ pub(crate) fn has_majority_without(membership: &Membership, removed: u64, respon
 ///
 /// # Errors
 /// See [`VoterError`].
-pub fn forget(membership: &Membership, id: i32, recently_active: bool) -> Result<u64, VoterError> {
+pub(crate) fn forget(membership: &Membership, id: i32, recently_active: bool) -> Result<u64, VoterError> {
     let raft_id = to_raft_id(id)?;
     if membership.get_node(&raft_id).is_none() {
         return Err(VoterError::Unknown(id));
@@ -125,7 +125,7 @@ pub fn forget(membership: &Membership, id: i32, recently_active: bool) -> Result
 
 /// Whether the configured voters that are not actual voters form a majority of the config, and so could bootstrap a
 /// second quorum.
-pub fn could_split(known: &BTreeSet<u64>, configured: &BTreeSet<u64>) -> bool {
+pub(crate) fn could_split(known: &BTreeSet<u64>, configured: &BTreeSet<u64>) -> bool {
     !known.is_empty() && configured.difference(known).count() * 2 > configured.len()
 }
 

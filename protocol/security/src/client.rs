@@ -46,11 +46,6 @@ pub struct ClientSecurity {
 }
 
 impl ClientSecurity {
-    /// Returns settings without TLS or SASL.
-    pub fn plaintext() -> Self {
-        Self::default()
-    }
-
     /// Loads the stores and credentials that `security.protocol` needs, and ignores other properties. Blocks.
     ///
     /// # Errors
@@ -103,7 +98,7 @@ impl ClientSecurity {
 ///
 /// # Errors
 /// Fails if the file is unreadable, malformed or too large.
-pub fn read_properties(path: &Path) -> Result<Properties, ClientSecurityError> {
+pub(crate) fn read_properties(path: &Path) -> Result<Properties, ClientSecurityError> {
     let read = || -> Result<Properties, Box<dyn std::error::Error>> {
         let mut properties = properties::parse(&providers::read_file(path)?)?;
         providers::resolve(&mut properties)?;

@@ -51,7 +51,8 @@ impl Batch {
     }
 
     /// Returns the encoded header.
-    pub fn head(&self) -> &[u8; BATCH_HEADER_LEN] {
+    #[cfg(test)]
+    pub(crate) fn head(&self) -> &[u8; BATCH_HEADER_LEN] {
         &self.head
     }
 
@@ -195,12 +196,7 @@ pub struct Split {
     rest: Bytes,
 }
 
-impl Split {
-    /// Returns the unread bytes, which are empty after the last batch.
-    pub fn rest(&self) -> &Bytes {
-        &self.rest
-    }
-}
+impl Split {}
 
 impl Iterator for Split {
     type Item = Result<Batch, BatchError>;

@@ -116,12 +116,6 @@ pub enum BuildError {
         /// The rejected offset.
         offset: i64,
     },
-    /// Not returned: timestamp deltas wrap. Kept for existing callers.
-    #[error("timestamp {timestamp} is too far from the batch's base timestamp")]
-    Timestamp {
-        /// The rejected timestamp.
-        timestamp: i64,
-    },
     /// The codec failed.
     #[error("compression failed: {0}")]
     Compress(#[from] std::io::Error),

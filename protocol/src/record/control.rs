@@ -44,7 +44,7 @@ impl ControlRecordType {
     }
 
     /// Looks up a type by id.
-    pub fn from_id(id: i16) -> Self {
+    pub(crate) fn from_id(id: i16) -> Self {
         match id {
             0 => Self::Abort,
             1 => Self::Commit,
@@ -93,12 +93,12 @@ impl EndTxnMarker {
     }
 
     /// Returns the marker's control record type.
-    pub fn record_type(self) -> ControlRecordType {
+    pub(crate) fn record_type(self) -> ControlRecordType {
         if self.committed { ControlRecordType::Commit } else { ControlRecordType::Abort }
     }
 
     /// Encodes the version 0 record value.
-    pub fn to_value(self) -> [u8; 6] {
+    pub(crate) fn to_value(self) -> [u8; 6] {
         let [e0, e1, e2, e3] = self.coordinator_epoch.to_be_bytes();
         [0, 0, e0, e1, e2, e3]
     }

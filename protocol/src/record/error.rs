@@ -115,9 +115,6 @@ pub enum HeaderFault {
     /// More records than the remaining bytes can hold (an uncompressed record takes at least 7 bytes).
     #[error("record count is larger than the batch can hold")]
     RecordCountTooLarge,
-    /// Not returned: negative timestamps are valid. Kept for existing callers.
-    #[error("timestamp is negative")]
-    Timestamp,
     /// Only brokers write control batches.
     #[error("control batch from a client")]
     Control,
@@ -160,12 +157,6 @@ pub enum RecordFault {
     /// last offset delta.
     #[error("offset delta is out of order")]
     OffsetDelta,
-    /// Not returned: timestamp deltas wrap. Kept for existing callers.
-    #[error("timestamp overflow")]
-    TimestampOverflow,
-    /// Not returned: negative timestamps are valid. Kept for existing callers.
-    #[error("timestamp is negative")]
-    NegativeTimestamp,
     /// Compacted topics need a key in every record.
     #[error("compacted topic cannot accept a record without key")]
     NullKey,

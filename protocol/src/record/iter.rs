@@ -12,7 +12,7 @@ pub struct Record {
     /// The timestamp in milliseconds: the create time, or the batch's log append time.
     pub timestamp: i64,
     /// The sequence number, or -1.
-    pub sequence: i32,
+    pub(crate) sequence: i32,
     /// The key.
     pub key: Option<Bytes>,
     /// The value; `None` for a tombstone.

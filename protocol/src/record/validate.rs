@@ -39,7 +39,7 @@ pub struct RecordStats {
     /// The smallest record timestamp, or the log append time.
     pub min_timestamp: i64,
     /// The offset delta of the first record with the largest timestamp.
-    pub max_timestamp_delta: i32,
+    pub(crate) max_timestamp_delta: i32,
     /// The decompressed size of the records in bytes.
     pub decompressed_bytes: u64,
 }

@@ -19,7 +19,6 @@ pub struct Field {
 
 /// The type of a field.
 #[derive(Debug, Clone, Copy)]
-#[expect(missing_docs, reason = "the names are those of Kafka's message definitions")]
 pub enum Kind {
     Bool,
     Int8,

@@ -70,7 +70,7 @@ pub fn decode_as<'a>(encoding: &'static Encoding, bytes: &'a [u8]) -> Result<Cow
 }
 
 /// Latin-1 is ISO-8859-1, as in Java. The library's encoding of that name is Windows-1252.
-pub fn utf8_or_latin1(bytes: &[u8]) -> Cow<'_, str> {
+pub(crate) fn utf8_or_latin1(bytes: &[u8]) -> Cow<'_, str> {
     decode_as(UTF_8, bytes).unwrap_or_else(|_| encoding_rs::mem::decode_latin1(bytes))
 }
 

@@ -241,7 +241,7 @@ impl DirtyMark {
     }
 
     /// Returns the directory's health state, used to report failed writes and to check free space.
-    pub fn health(&self) -> &Arc<DirHealth> {
+    pub(crate) fn health(&self) -> &Arc<DirHealth> {
         &self.shared.health
     }
 }

@@ -23,7 +23,7 @@ use super::{
 };
 
 /// Maximum number of queued and running calls.
-pub const MAX_WAITING: usize = 1024;
+pub(crate) const MAX_WAITING: usize = 1024;
 
 /// A disk backed by a thread pool; see the module documentation.
 pub type BlockingDisk = OsDisk<Threads>;

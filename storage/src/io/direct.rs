@@ -77,18 +77,18 @@ impl AlignedBuffer {
     }
 
     /// Creates `count` buffers in one allocation, each with a capacity of `bytes`, a multiple of [`ALIGNMENT`].
-    pub fn several(count: usize, bytes: usize) -> Vec<AlignedBuffer> {
+    pub(crate) fn several(count: usize, bytes: usize) -> Vec<AlignedBuffer> {
         let mut whole = AlignedBuffer::new(count * bytes).memory;
         (0..count).map(|_| AlignedBuffer { memory: whole.split_to(bytes), len: 0 }).collect()
     }
 
     /// Returns the capacity in bytes.
-    pub fn capacity(&self) -> usize {
+    pub(crate) fn capacity(&self) -> usize {
         self.memory.len()
     }
 
     /// Empties the buffer.
-    pub fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         self.len = 0;
     }
 
@@ -115,12 +115,12 @@ impl AlignedBuffer {
     }
 
     /// Overwrites existing bytes. Panics if the range is outside the content.
-    pub fn replace(&mut self, at: usize, bytes: &[u8]) {
+    pub(crate) fn replace(&mut self, at: usize, bytes: &[u8]) {
         self.memory[..self.len][at..at + bytes.len()].copy_from_slice(bytes);
     }
 
     /// Adds zeros up to the next multiple of [`ALIGNMENT`].
-    pub fn pad(&mut self) {
+    pub(crate) fn pad(&mut self) {
         let padded = self.len.next_multiple_of(ALIGNMENT).min(self.capacity());
         self.memory[self.len..padded].fill(0);
         self.len = padded;

@@ -65,7 +65,7 @@ pub struct SimCounters {
     /// Writes.
     pub writes: u64,
     /// Bytes written.
-    pub written_bytes: u64,
+    pub(crate) written_bytes: u64,
     /// Completed file syncs.
     pub syncs: u64,
     /// Completed direct writes.
@@ -73,7 +73,7 @@ pub struct SimCounters {
     /// Completed directory syncs.
     pub dir_syncs: u64,
     /// Files opened.
-    pub opens: u64,
+    pub(crate) opens: u64,
 }
 
 /// A fault that affects files whose path contains the given string; see [`SimDisk::inject`].
@@ -534,13 +534,6 @@ impl Disk for SimDisk {
         source.lock().change(NameChange::Unlink { name: old });
         target.lock().change(NameChange::Link { name: new, node: Node::File(file) });
         Ok(())
-    }
-
-    fn is_held(&self, path: &Path) -> io::Result<bool> {
-        let state = self.state()?;
-        let file = find_file(&state.root, path)?;
-        let held = Arc::strong_count(&file.lock().handles) > 1;
-        Ok(held)
     }
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {

@@ -44,7 +44,7 @@ mod ring;
 use ring::{Operation, Ring};
 
 /// Maximum number of in-flight operations in one ring. Further ones wait for a slot.
-pub const MAX_IN_FLIGHT: u32 = 256;
+pub(crate) const MAX_IN_FLIGHT: u32 = 256;
 
 /// A disk backed by io_uring; see the module documentation.
 pub type UringDisk = OsDisk<RingDriver>;

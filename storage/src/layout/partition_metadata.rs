@@ -8,7 +8,7 @@ use goatq_protocol::Uuid;
 pub const FILE_NAME: &str = "partition.metadata";
 
 /// Maximum accepted file size. Kafka writes 43 bytes.
-pub const MAX_LEN: usize = 4096;
+pub(crate) const MAX_LEN: usize = 4096;
 
 /// Encodes the file as Kafka does.
 pub fn encode(topic_id: Uuid) -> String {
@@ -16,7 +16,7 @@ pub fn encode(topic_id: Uuid) -> String {
 }
 
 /// Parses the topic ID, or returns the reason the file is invalid.
-pub fn parse(content: &[u8]) -> Result<Uuid, String> {
+pub(crate) fn parse(content: &[u8]) -> Result<Uuid, String> {
     let text = std::str::from_utf8(content).map_err(|_| "not valid UTF-8".to_owned())?;
     let mut lines = text.lines();
     let version = lines.next().and_then(|line| line.strip_prefix("version: ")).ok_or("no version in the first line")?;

@@ -120,7 +120,7 @@ impl LogResources {
     }
 
     /// Returns the disk.
-    pub fn disk(&self) -> &Arc<dyn Disk> {
+    pub(crate) fn disk(&self) -> &Arc<dyn Disk> {
         self.files.disk()
     }
 

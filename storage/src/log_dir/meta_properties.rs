@@ -19,12 +19,12 @@ pub struct MetaProperties {
     /// `node.id`.
     pub node_id: i32,
     /// `directory.id`; directories formatted before Kafka 3.7 have none.
-    pub directory_id: Option<Uuid>,
+    pub(crate) directory_id: Option<Uuid>,
 }
 
 impl MetaProperties {
     /// Parses the file, or returns the reason it is invalid.
-    pub fn parse(content: &[u8]) -> Result<MetaProperties, String> {
+    pub(crate) fn parse(content: &[u8]) -> Result<MetaProperties, String> {
         let properties = properties(&goatq_text::encoding::decode(content).map_err(|error| error.to_string())?)?;
         let get = |key: &str| properties.get(key).map(String::as_str);
         let required = |key: &str| get(key).ok_or_else(|| format!("it has no {key}"));
@@ -51,7 +51,7 @@ impl MetaProperties {
     }
 
     /// Encodes the file.
-    pub fn encode(&self) -> String {
+    pub(crate) fn encode(&self) -> String {
         let mut text = String::from("#\n");
         let mut line = |key: &str, value: &str| {
             // Writing to a string cannot fail.

@@ -1,7 +1,5 @@
 //! Kafka API handlers: one file per API in `api/`, dispatched through a single table.
 
-#![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "an internal crate")]
-
 mod access_keys;
 pub(crate) mod add_offsets_to_txn;
 pub(crate) mod add_partitions_to_txn;
@@ -132,19 +130,19 @@ use goatq_storage::log::FileRange;
 /// Handlers are `pub(crate) async fn handle(cx: &RequestContext, request: XRequest) -> XResponse` in `api/<name>.rs`.
 /// They run on the connection's thread and must not block it.
 #[derive(Clone)]
-pub struct RequestContext {
+pub(crate) struct RequestContext {
     /// The node handling the request.
-    pub node: Arc<Node>,
+    pub(crate) node: Arc<Node>,
     /// The connection the request arrived on.
-    pub connection: Arc<ConnectionInfo>,
+    pub(crate) connection: Arc<ConnectionInfo>,
     /// Request version, within the range the API table lists for its key.
-    pub api_version: i16,
+    pub(crate) api_version: i16,
     /// Correlation id chosen by the client.
-    pub correlation_id: i32,
+    pub(crate) correlation_id: i32,
     /// The client id. Arbitrary text of up to 32 KB, so never use it directly as a metric label.
-    pub client_id: Option<ByteString>,
+    pub(crate) client_id: Option<ByteString>,
     /// Request size in bytes.
-    pub size: u64,
+    pub(crate) size: u64,
 }
 
 impl RequestContext {
@@ -169,7 +167,7 @@ impl RequestContext {
     }
 
     /// Returns the client in whose name the node holds memory for this request.
-    pub fn holder(&self) -> Holder {
+    pub(crate) fn holder(&self) -> Holder {
         self.connection.holder(self.client_id.as_deref().unwrap_or_default())
     }
 

@@ -37,8 +37,8 @@ pub(crate) fn next_handshake_timeout(elapsed: Duration) -> Duration {
 }
 
 /// A TCP connection to a node.
-pub struct Opened {
-    pub stream: Stream,
+pub(crate) struct Opened {
+    pub(crate) stream: Stream,
     /// Whether it goes to the node's recent address instead of its name. Behind address translation, that can be
     /// another node, so the caller must check.
     pub(crate) is_by_address: bool,
@@ -91,7 +91,7 @@ impl NodeDialer {
     }
 
     /// Returns the endpoints to try: the one on the first of `controller.listener.names`, or else all.
-    pub fn select<'a>(&self, endpoints: &'a [Endpoint]) -> &'a [Endpoint] {
+    pub(crate) fn select<'a>(&self, endpoints: &'a [Endpoint]) -> &'a [Endpoint] {
         let config = self.config.current();
         let name = config.quorum.listener_names.first().map(String::as_str);
         endpoints.iter().find(|endpoint| Some(&*endpoint.listener) == name).map_or(endpoints, std::slice::from_ref)
@@ -112,7 +112,7 @@ impl NodeDialer {
 
     /// Opens a TCP connection by the endpoint's name. If that hangs or fails, as with a stale DNS cache, also tries the
     /// address from which `node` has recently connected, and the name's last addresses. `limit` bounds each attempt.
-    pub async fn open(&self, node: Option<i32>, endpoint: &Endpoint, limit: Duration) -> io::Result<Opened> {
+    pub(crate) async fn open(&self, node: Option<i32>, endpoint: &Endpoint, limit: Duration) -> io::Result<Opened> {
         let address = || self.recent_address(node?, endpoint);
         let connect = |address: Option<IpAddr>| async move {
             let others = self.last_addresses(endpoint).into_iter().filter(|last| Some(*last) != address);
@@ -179,7 +179,7 @@ impl NodeDialer {
     }
 
     /// Runs TLS, which checks the certificate against the endpoint's name, and SASL.
-    pub async fn authenticate(&self, stream: Stream, endpoint: &Endpoint) -> io::Result<Stream> {
+    pub(crate) async fn authenticate(&self, stream: Stream, endpoint: &Endpoint) -> io::Result<Stream> {
         let protocol = self.protocol(endpoint);
         if protocol == SecurityProtocol::Plaintext {
             return Ok(stream);

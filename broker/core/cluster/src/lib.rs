@@ -3,8 +3,6 @@
 //! [`replica`] fetches, changes the ISR, repairs and compacts, and [`tiering`] uploads. Both build on the other
 //! modules, which apply metadata, register the broker and connect to other nodes.
 
-#![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "an internal crate")]
-
 pub mod auto_create;
 pub mod clocks;
 pub mod dialer;

@@ -59,7 +59,7 @@ pub struct DetectedLoss {
     /// The report for the controller.
     pub replica: ShortReplica,
     /// The log.
-    pub log: Arc<Log>,
+    pub(crate) log: Arc<Log>,
 }
 
 /// Why a broker could not join or stay in the cluster.

@@ -5,8 +5,6 @@
 //! - `partition_log`: a partition as the log of a shard.
 //! - [`producer_ids`]: takes blocks of producer ids from the controller.
 
-#![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "an internal crate")]
-
 pub mod group;
 mod partition_log;
 pub mod placement;

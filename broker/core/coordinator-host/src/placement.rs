@@ -29,13 +29,13 @@ const LOAD_TIMEOUT: Duration = Duration::from_secs(2);
 #[derive(Debug, Clone)]
 pub struct Placement {
     /// `node.id`.
-    pub node_id: i32,
+    pub(crate) node_id: i32,
     /// The internal topic that stores the coordinator's state.
-    pub topic: InternalTopic,
+    pub(crate) topic: InternalTopic,
     /// The configured partition count, used until the topic exists.
-    pub partitions: i32,
+    pub(crate) partitions: i32,
     /// Metadata image updates.
-    pub images: watch::Receiver<Arc<MetadataImage>>,
+    pub(crate) images: watch::Receiver<Arc<MetadataImage>>,
 }
 
 impl Placement {
@@ -44,7 +44,7 @@ impl Placement {
     }
 
     /// Returns the partition that owns a key, such as a group id or transactional id.
-    pub fn partition_of(&self, key: &str) -> i32 {
+    pub(crate) fn partition_of(&self, key: &str) -> i32 {
         partition_of(key, self.with_topic(TopicImage::partition_count).unwrap_or(self.partitions))
     }
 
@@ -138,7 +138,7 @@ pub trait Coordinator: Send + Sync + 'static {
 
 /// Loads and unloads shards to match this node's partition leadership, until `cancel` fires or the metadata channel
 /// closes.
-pub async fn follow<C: Coordinator>(
+pub(crate) async fn follow<C: Coordinator>(
     coordinator: Arc<C>,
     partitions: Arc<PartitionRegistry>,
     images: watch::Receiver<Arc<MetadataImage>>,

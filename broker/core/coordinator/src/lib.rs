@@ -5,8 +5,6 @@
 //! - [`txn`]: transactions, in `__transaction_state`.
 //! - [`share`]: share partition delivery state, in `__share_group_state`.
 
-#![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "an internal crate")]
-
 mod footprint;
 pub mod group;
 pub mod own;

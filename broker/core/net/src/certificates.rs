@@ -28,7 +28,7 @@ pub struct ListenerTls {
     /// For the HTTP port, the Kafka listener whose settings it inherits.
     inherits: Option<Listener>,
     pub context: ServerTls,
-    pub failed_handshakes: Count,
+    pub(crate) failed_handshakes: Count,
 }
 
 /// The TLS state of all listeners.

@@ -65,7 +65,7 @@ pub enum CloseReason {
 
 impl CloseReason {
     /// Returns a short name, used as the key for log rate limiting.
-    pub fn label(&self) -> &'static str {
+    pub(crate) fn label(&self) -> &'static str {
         match self {
             Self::PeerClosed => "peer_closed",
             Self::Broken(_) => "broken",
@@ -88,7 +88,7 @@ impl CloseReason {
     }
 
     /// Returns the peer's fault, which is worth a warning, or `None` for an ordinary disconnect.
-    pub fn fault(&self) -> Option<Fault> {
+    pub(crate) fn fault(&self) -> Option<Fault> {
         match self {
             Self::PeerClosed | Self::Broken(_) | Self::Idle | Self::Shutdown => None,
             Self::SlowFrame(_) | Self::StalledReader(_) | Self::SlowLogin(_) => Some(Fault::Time),
@@ -108,7 +108,7 @@ impl From<std::io::Error> for CloseReason {
 
 /// How a peer misbehaved.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Fault {
+pub(crate) enum Fault {
     /// The peer sent an invalid or unsupported request.
     Protocol,
     /// The peer was too slow.

@@ -39,24 +39,24 @@ impl Default for DeadlineConfig {
 
 /// A snapshot of a connection's state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Observation {
+pub(crate) struct Observation {
     /// Total requests on this connection.
-    pub requests: u64,
+    pub(crate) requests: u64,
     /// Whether requests are in flight.
-    pub in_flight: bool,
+    pub(crate) in_flight: bool,
     /// Total response bytes written.
-    pub written: u64,
+    pub(crate) written: u64,
     /// Whether responses are waiting to be written.
-    pub unread: bool,
+    pub(crate) unread: bool,
     /// Bytes received of a partial frame, or 0 if there is none or reading is paused.
-    pub frame: usize,
+    pub(crate) frame: usize,
     /// Whether the peer has authenticated or does not need to.
-    pub proved: bool,
+    pub(crate) proved: bool,
 }
 
 /// Compares observations over time.
 #[derive(Debug)]
-pub struct Deadlines {
+pub(crate) struct Deadlines {
     config: DeadlineConfig,
     opened_at: Duration,
     /// The request count at the latest tick.
@@ -77,12 +77,12 @@ struct FrameProgress {
 
 impl Deadlines {
     /// Starts at `now` (monotonic).
-    pub fn new(config: DeadlineConfig, now: Duration) -> Self {
+    pub(crate) fn new(config: DeadlineConfig, now: Duration) -> Self {
         Self { config, opened_at: now, requests: 0, active_at: now, stalled: None, frame: None }
     }
 
     /// Returns a close reason if a deadline has passed.
-    pub fn on_tick(&mut self, observed: Observation, now: Duration) -> Option<CloseReason> {
+    pub(crate) fn on_tick(&mut self, observed: Observation, now: Duration) -> Option<CloseReason> {
         if observed.requests != self.requests || observed.in_flight || observed.unread {
             self.requests = observed.requests;
             self.active_at = now;

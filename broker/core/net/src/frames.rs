@@ -19,7 +19,7 @@ const GROWTH: usize = 2;
 
 /// Buffers bytes and yields frames.
 #[derive(Debug)]
-pub struct Frames {
+pub(crate) struct Frames {
     buffer: BytesMut,
     limit: usize,
     /// Frames are SASL tokens, which can be shorter than a request header.
@@ -33,15 +33,15 @@ pub struct Frames {
 
 impl Frames {
     /// Small frames share allocations of up to this size, and are not charged before they are complete.
-    pub const FIRST_READ: usize = 16 * 1024;
+    pub(crate) const FIRST_READ: usize = 16 * 1024;
 
     /// Creates a decoder for frames of up to `limit` bytes.
-    pub fn new(limit: usize) -> Self {
+    pub(crate) fn new(limit: usize) -> Self {
         Self { buffer: BytesMut::new(), limit, raw_tokens: false, shared: INITIAL_CAPACITY, recent_frame_size: 0 }
     }
 
     /// Sets the maximum frame size.
-    pub fn allow(&mut self, limit: usize) {
+    pub(crate) fn allow(&mut self, limit: usize) {
         self.limit = limit;
     }
 
@@ -54,7 +54,7 @@ impl Frames {
     ///
     /// # Errors
     /// Fails if the size prefix is invalid; the connection is then unusable.
-    pub fn next_frame(&mut self) -> Result<Option<Bytes>, FrameError> {
+    pub(crate) fn next_frame(&mut self) -> Result<Option<Bytes>, FrameError> {
         let Some(size) = self.announced()? else { return Ok(None) };
         if self.buffer.len() - PREFIX_LEN < size {
             return Ok(None);
@@ -70,7 +70,7 @@ impl Frames {
     }
 
     /// Frees the buffer of an idle connection.
-    pub fn release(&mut self) {
+    pub(crate) fn release(&mut self) {
         if self.buffer.is_empty() {
             self.buffer = BytesMut::new();
             self.shared = INITIAL_CAPACITY;
@@ -78,18 +78,18 @@ impl Frames {
     }
 
     /// Returns the capacity to preallocate for the next frame, if recent frames were large and the buffer is empty.
-    pub fn ahead(&self) -> Option<usize> {
+    pub(crate) fn ahead(&self) -> Option<usize> {
         let large = self.recent_frame_size > Self::FIRST_READ;
         (self.buffer.is_empty() && large).then_some(Self::whole_capacity(self.recent_frame_size))
     }
 
     /// Allocates the capacity that [`Self::ahead`] returned.
-    pub fn preallocate(&mut self, capacity: usize) {
+    pub(crate) fn preallocate(&mut self, capacity: usize) {
         self.buffer = BytesMut::with_capacity(capacity);
     }
 
     /// Returns whether no buffer is allocated. If so, wait for the socket to become readable before allocating one.
-    pub fn is_released(&self) -> bool {
+    pub(crate) fn is_released(&self) -> bool {
         self.buffer.capacity() == 0
     }
 
@@ -97,7 +97,7 @@ impl Frames {
     ///
     /// # Errors
     /// See [`Self::next_frame`].
-    pub fn announced(&self) -> Result<Option<usize>, FrameError> {
+    pub(crate) fn announced(&self) -> Result<Option<usize>, FrameError> {
         let Some(prefix) = self.buffer.first_chunk::<PREFIX_LEN>() else { return Ok(None) };
         match request_length(*prefix, self.limit) {
             Err(FrameError::TooShort(length)) if self.raw_tokens => Ok(Some(length)),
@@ -106,18 +106,18 @@ impl Frames {
     }
 
     /// Returns the bytes received of the current frame, once they include the API key.
-    pub fn beginning(&self) -> Option<&[u8]> {
+    pub(crate) fn beginning(&self) -> Option<&[u8]> {
         self.buffer.get(PREFIX_LEN..).filter(|prefix| prefix.len() >= size_of::<i16>())
     }
 
     /// Returns the number of buffered bytes of a partial frame.
-    pub fn pending(&self) -> usize {
+    pub(crate) fn pending(&self) -> usize {
         self.buffer.len()
     }
 
     /// Returns the bytes to charge for the current frame: an upper bound on its capacity after
     /// [`Self::buffer_for_read`].
-    pub fn required_capacity(&self) -> usize {
+    pub(crate) fn required_capacity(&self) -> usize {
         let buffered = self.buffer.len();
         match self.announced() {
             Ok(Some(size)) => {
@@ -135,7 +135,7 @@ impl Frames {
     }
 
     /// Returns the buffer to read into, with at least one byte of spare capacity.
-    pub fn buffer_for_read(&mut self) -> &mut BytesMut {
+    pub(crate) fn buffer_for_read(&mut self) -> &mut BytesMut {
         let buffered = self.buffer.len();
         let remaining = match self.announced() {
             Ok(Some(size)) => (size + PREFIX_LEN).saturating_sub(buffered).max(1),

@@ -1,7 +1,5 @@
 //! Listeners, connections and framing. This layer is independent of the APIs: a [`Service`] handles the frames.
 
-#![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "an internal crate")]
-
 pub mod certificates;
 pub mod client;
 pub mod close;

@@ -36,7 +36,7 @@ impl Default for LimitConfig {
 
 /// The decision for an accepted connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Admission {
+pub(crate) enum Admission {
     /// Serve it. The caller must later call [`ConnectionLimits::on_close`] exactly once.
     Admit,
     /// Close it immediately: its address is at the limit.
@@ -45,7 +45,7 @@ pub enum Admission {
 
 /// When the next connection may be accepted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Accepting {
+pub(crate) enum Accepting {
     /// Accept the next connection.
     Now,
     /// `max.connections` is reached: accept when a connection closes.
@@ -56,7 +56,7 @@ pub enum Accepting {
 
 /// Counts connections against the limits.
 #[derive(Debug)]
-pub struct ConnectionLimits {
+pub(crate) struct ConnectionLimits {
     config: LimitConfig,
     open: usize,
     per_ip: BTreeMap<IpAddr, usize>,
@@ -69,19 +69,19 @@ pub struct ConnectionLimits {
 
 impl ConnectionLimits {
     /// Starts with no connections; `now` is monotonic.
-    pub fn new(config: LimitConfig, now: Duration) -> Self {
+    pub(crate) fn new(config: LimitConfig, now: Duration) -> Self {
         let tokens = f64::from(config.max_creation_rate);
         Self { config, open: 0, per_ip: BTreeMap::new(), tokens, refilled_at: now, expects_nodes: false }
     }
 
     /// Updates the limits without closing open connections.
-    pub fn set_config(&mut self, config: LimitConfig) {
+    pub(crate) fn set_config(&mut self, config: LimitConfig) {
         self.tokens = self.tokens.min(f64::from(config.max_creation_rate));
         self.config = config;
     }
 
     /// Returns the number of open connections.
-    pub fn open(&self) -> usize {
+    pub(crate) fn open(&self) -> usize {
         self.open
     }
 
@@ -101,7 +101,7 @@ impl ConnectionLimits {
     }
 
     /// Returns when the listener may accept another connection.
-    pub fn may_accept(&mut self, listener: &str, now: Duration) -> Accepting {
+    pub(crate) fn may_accept(&mut self, listener: &str, now: Duration) -> Accepting {
         if self.is_exempt(listener) {
             return Accepting::Now;
         }
@@ -122,7 +122,7 @@ impl ConnectionLimits {
     }
 
     /// Admits or rejects a connection from `ip`.
-    pub fn on_accept(&mut self, listener: &str, ip: IpAddr) -> Admission {
+    pub(crate) fn on_accept(&mut self, listener: &str, ip: IpAddr) -> Admission {
         if !self.is_exempt(listener) {
             self.tokens -= 1.0;
         }
@@ -137,7 +137,7 @@ impl ConnectionLimits {
     }
 
     /// Records that an admitted connection from `ip` closed.
-    pub fn on_close(&mut self, ip: IpAddr) {
+    pub(crate) fn on_close(&mut self, ip: IpAddr) {
         self.open = self.open.saturating_sub(1);
         if let Some(count) = self.per_ip.get_mut(&ip) {
             *count -= 1;

@@ -59,7 +59,7 @@ impl Reloads {
     }
 
     /// Runs `work`, which reads the files that `key` stands for. A read that hangs is an error.
-    pub async fn read(
+    pub(crate) async fn read(
         &self,
         key: impl Hash,
         work: impl FnOnce() -> Result<(), String> + Send + 'static,

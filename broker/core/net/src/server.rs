@@ -86,7 +86,6 @@ pub struct Server {
     tracker: TaskTracker,
     /// Force-closes connections that do not drain in time.
     kill: CancellationToken,
-    addresses: BTreeMap<String, SocketAddr>,
 }
 
 struct State {
@@ -166,9 +165,7 @@ impl BoundListeners {
         });
         let tracker = TaskTracker::new();
         let kill = CancellationToken::new();
-        let mut addresses = BTreeMap::new();
         for (name, listener, security) in self.listeners {
-            addresses.insert(name.clone(), listener.address());
             let acceptor = Acceptor {
                 state: Arc::clone(&state),
                 tracker: tracker.clone(),
@@ -180,21 +177,11 @@ impl BoundListeners {
             };
             tracker.spawn(acceptor.run(listener));
         }
-        Server { state, tracker, kill, addresses }
+        Server { state, tracker, kill }
     }
 }
 
 impl Server {
-    /// Returns the bound address of the named listener.
-    pub fn address(&self, name: &str) -> Option<SocketAddr> {
-        self.addresses.get(name).copied()
-    }
-
-    /// Returns the memory for requests in flight, which the node's other protocols share.
-    pub fn request_budget(&self) -> &MemoryBudget {
-        &self.state.shared.memory.requests
-    }
-
     /// Returns the number of open connections.
     pub fn connections(&self) -> usize {
         self.state.limits.lock().open()

@@ -73,7 +73,7 @@ pub enum Chunk {
 
 impl Chunk {
     /// Returns the number of remaining bytes.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         match self {
             Self::Memory(bytes) => bytes.len(),
             Self::File(range) => usize::try_from(range.len()).unwrap_or(usize::MAX),
@@ -81,7 +81,7 @@ impl Chunk {
     }
 
     /// Returns whether no bytes remain.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.len() == 0
     }
 }

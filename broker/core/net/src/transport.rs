@@ -94,8 +94,8 @@ pub struct Stream {
 /// When and how a client authenticates again.
 #[derive(Debug)]
 pub struct SaslSession {
-    pub security: Arc<goatq_security::client::ClientSecurity>,
-    pub host: String,
+    pub(crate) security: Arc<goatq_security::client::ClientSecurity>,
+    pub(crate) host: String,
     pub renewal: goatq_security::client::Renewal,
 }
 
@@ -207,7 +207,7 @@ impl Listener {
 
     /// Enables TLS on accepted connections if a config is given.
     #[must_use]
-    pub fn with_tls(self, tls: Option<Arc<ServerConfig>>) -> Self {
+    pub(crate) fn with_tls(self, tls: Option<Arc<ServerConfig>>) -> Self {
         Self { tls, ..self }
     }
 
@@ -221,7 +221,7 @@ impl Listener {
     /// # Errors
     /// Fails if the connection was reset before it was accepted or file descriptors ran out. The listener remains
     /// usable.
-    pub async fn accept(&self) -> io::Result<Incoming> {
+    pub(crate) async fn accept(&self) -> io::Result<Incoming> {
         match &self.inner {
             Listening::Socket(listener) => {
                 let (stream, mut peer) = listener.accept().await?;
@@ -259,7 +259,7 @@ impl Incoming {
     ///
     /// # Errors
     /// Fails on a socket error or if the runtime cannot register the socket.
-    pub fn attach(self) -> io::Result<Stream> {
+    pub(crate) fn attach(self) -> io::Result<Stream> {
         let (stream, session) = match self.inner {
             Detached::Socket(stream) => (stream, None),
             Detached::Tls(stream, session) => (stream, Some(session)),
@@ -288,7 +288,7 @@ impl Stream {
     ///
     /// # Errors
     /// Fails if the connection already uses TLS.
-    pub fn into_byte_stream(self) -> io::Result<Box<dyn ByteStream>> {
+    pub(crate) fn into_byte_stream(self) -> io::Result<Box<dyn ByteStream>> {
         match self.inner {
             Connected::Socket(socket) => Ok(Box::new(socket)),
             Connected::Pipe(pipe) => Ok(Box::new(tokio::io::join(pipe.read, pipe.write))),
@@ -306,7 +306,7 @@ impl Stream {
     ///
     /// # Errors
     /// Fails on a socket error.
-    pub fn detach(self) -> io::Result<Incoming> {
+    pub(crate) fn detach(self) -> io::Result<Incoming> {
         match self.inner {
             Connected::Socket(stream) => {
                 let peer = stream.peer_addr()?;
@@ -367,7 +367,7 @@ impl ReadSide<'_> {
     ///
     /// # Errors
     /// Fails on a socket error.
-    pub async fn readable(&mut self) -> io::Result<()> {
+    pub(crate) async fn readable(&mut self) -> io::Result<()> {
         match &mut self.0 {
             Reading::Socket(socket) => socket.readable().await,
             Reading::Tls(socket) => socket.readable().await,
@@ -407,7 +407,7 @@ impl WriteSide<'_> {
     ///
     /// # Errors
     /// Fails on a socket error.
-    pub async fn write_before_file(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
+    pub(crate) async fn write_before_file(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
         let Some(socket) = self.socket() else { return self.write(slices).await };
         #[cfg(target_os = "linux")]
         let flags = i32::try_from(SendFlags::MORE.bits()).unwrap_or(0);
@@ -420,7 +420,7 @@ impl WriteSide<'_> {
     ///
     /// # Errors
     /// Fails on a socket error.
-    pub async fn writable(&mut self) -> io::Result<()> {
+    pub(crate) async fn writable(&mut self) -> io::Result<()> {
         match self.socket() {
             Some(socket) => socket.writable().await,
             None => Ok(()),
@@ -433,7 +433,7 @@ impl WriteSide<'_> {
     /// # Errors
     /// Fails on a socket error, a read error or end of file, or if the stream is not a plain OS socket.
     #[cfg(target_os = "linux")]
-    pub fn try_send_file(&self, file: BorrowedFd<'_>, position: u64, len: usize) -> io::Result<Option<usize>> {
+    pub(crate) fn try_send_file(&self, file: BorrowedFd<'_>, position: u64, len: usize) -> io::Result<Option<usize>> {
         let socket = self.socket().ok_or(io::ErrorKind::Unsupported)?;
         let send = || {
             let mut position = position;
@@ -456,7 +456,12 @@ impl WriteSide<'_> {
     /// # Errors
     /// Always `Unsupported`.
     #[cfg(not(target_os = "linux"))]
-    pub fn try_send_file(&self, _file: BorrowedFd<'_>, _position: u64, _len: usize) -> io::Result<Option<usize>> {
+    pub(crate) fn try_send_file(
+        &self,
+        _file: BorrowedFd<'_>,
+        _position: u64,
+        _len: usize,
+    ) -> io::Result<Option<usize>> {
         Err(io::ErrorKind::Unsupported.into())
     }
 
@@ -464,7 +469,7 @@ impl WriteSide<'_> {
     ///
     /// # Errors
     /// Fails on a socket error.
-    pub async fn shut_down(&mut self) -> io::Result<()> {
+    pub(crate) async fn shut_down(&mut self) -> io::Result<()> {
         match &mut self.0 {
             Writing::Socket(socket) => socket.shutdown().await,
             Writing::Tls(socket) => socket.shut_down(),
@@ -480,7 +485,7 @@ impl WriteSide<'_> {
     }
 
     /// Returns whether this stream supports [`Self::try_send_file`].
-    pub fn takes_files(&self) -> bool {
+    pub(crate) fn takes_files(&self) -> bool {
         self.socket().is_some()
     }
 }

@@ -2,8 +2,6 @@
 //!
 //! [`Node`] is what API handlers reach. [`schemas`] runs the schema registry.
 
-#![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "an internal crate")]
-
 mod node;
 pub mod profile;
 pub mod schemas;

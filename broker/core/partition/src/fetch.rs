@@ -46,7 +46,7 @@ pub struct FetchState {
     /// `fetch.max.bytes`.
     pub max_bytes: usize,
     /// Charged for records from when they are loaded until they are written to the socket.
-    pub budget: MemoryBudget,
+    pub(crate) budget: MemoryBudget,
     follower_budget: Option<MemoryBudget>,
     follower_purgatory: Arc<Purgatory>,
     /// The purgatory for delayed fetches.
@@ -69,12 +69,14 @@ struct Sessions {
 
 impl FetchState {
     /// Creates the state with no sessions. `seed` is used to generate unguessable session ids.
-    pub fn new(limits: FetchLimits, seed: [u8; 32]) -> Self {
+    #[cfg(test)]
+    pub(crate) fn new(limits: FetchLimits, seed: [u8; 32]) -> Self {
         Self::sharded(limits, 1, seed)
     }
 
     /// Like [`Self::new`], but divides the sessions and their limits among this many locks.
-    pub fn sharded(limits: FetchLimits, shards: usize, seed: [u8; 32]) -> Self {
+    #[cfg(test)]
+    pub(crate) fn sharded(limits: FetchLimits, shards: usize, seed: [u8; 32]) -> Self {
         let resources = Resources::default();
         resources.pool(Resource::Responses).set_limit(limits.response_memory);
         Self::of_node(&limits, shards, seed, &resources, None)
@@ -205,7 +207,8 @@ impl FetchState {
         self.shard_of(kind).cache.wake(kind, indexes)
     }
 
-    pub fn finish(
+    #[cfg(test)]
+    pub(crate) fn finish(
         &self,
         kind: Kind,
         results: &[(&SessionPartition, ReadSummary)],

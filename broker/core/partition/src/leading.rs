@@ -43,11 +43,11 @@ pub struct FetchOrigin {
 #[derive(Debug, Clone, Copy)]
 pub struct CommitRule {
     /// How many in-sync replicas must have synced a record.
-    pub needed_syncs: usize,
+    pub(crate) needed_syncs: usize,
     /// The smallest ISR that the durability allows.
-    pub min_in_sync: usize,
+    pub(crate) min_in_sync: usize,
     /// Whether the partition has eligible leader replicas.
-    pub has_elr: bool,
+    pub(crate) has_elr: bool,
 }
 
 impl CommitRule {
@@ -305,7 +305,8 @@ impl Partition {
     ///
     /// # Errors
     /// See [`FollowerRefusal`]. A node that is not the leader rejects all followers.
-    pub fn on_follower_fetch(
+    #[cfg(test)]
+    pub(crate) fn on_follower_fetch(
         &self,
         fetch: FollowerFetch,
         status: Option<BrokerStatus>,

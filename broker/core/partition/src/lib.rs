@@ -4,8 +4,6 @@
 //! planning) and [`remote`] (the part of a partition that is in the object store). The other modules
 //! each add one job to it, such as `append` and `read`.
 
-#![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "an internal crate")]
-
 mod append;
 pub mod directories;
 mod disk;
@@ -36,7 +34,8 @@ pub mod validate;
 pub use append::{Appended, ClientAppend};
 pub use disk::{can_store, is_internal};
 pub use error::{AppendError, CommitError, InternalAppendError, LeaderError, PartitionReadError, ReplicaAppendError};
-pub use leading::handover::{LastAppend, PlannedHandover, begin_handover, begin_handover_to};
+pub(crate) use leading::handover::LastAppend;
+pub use leading::handover::{PlannedHandover, begin_handover, begin_handover_to};
 pub use leading::{CommitRule, FetchOrigin, PartitionProposal};
 pub use partition::{Assignment, Corruption, Partition, PartitionContext, PartitionName};
 pub use permit::{AppendPermit, StagingTurn, Writer};

@@ -73,7 +73,7 @@ pub struct Corruption {
     /// Index of the partition.
     pub index: i32,
     /// Base offset of the segment.
-    pub segment: i64,
+    pub(crate) segment: i64,
 }
 
 /// Identifies a topic partition.
@@ -344,15 +344,6 @@ impl Partition {
             stable = stable.max(log.last_stable_offset(high_watermark));
         }
         stable.max(log.log_start_offset()).min(high_watermark)
-    }
-
-    /// Returns the other replicas known to have all committed records: the leader or, on the leader, its in-sync
-    /// followers.
-    pub fn others_in_sync(&self) -> Vec<i32> {
-        match self.leader.lock().as_ref() {
-            Some(leader) => leader.isr().iter().copied().filter(|id| *id != self.context.node_id).collect(),
-            None => Some(self.leader().0).filter(|leader| *leader >= 0).into_iter().collect(),
-        }
     }
 
     /// Returns whether other nodes have replicas.

@@ -191,7 +191,7 @@ impl Partition {
 
     /// Waits in turn for memory to stage `bytes`. Keep the result until the append. Returns `None` once the disk frees
     /// no memory any more, which the append then reports. Cancel-safe.
-    pub async fn wait_for_room(&self, bytes: usize) -> Option<StagedBytes> {
+    pub(crate) async fn wait_for_room(&self, bytes: usize) -> Option<StagedBytes> {
         let log = self.log();
         let mut reserved = pin!(log.wait_for_room(bytes as u64));
         while self.is_writing() {

@@ -24,11 +24,6 @@ impl TopicPartitions {
         &self.name
     }
 
-    /// Returns the topic id.
-    pub fn id(&self) -> Uuid {
-        self.id
-    }
-
     /// Returns the partition with this index, if it is local.
     pub fn get(&self, index: i32) -> Option<&Arc<Partition>> {
         self.partitions.get(&index)

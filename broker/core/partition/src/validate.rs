@@ -95,11 +95,11 @@ impl AppendTime {
 
 /// A batch that may be appended.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Accepted {
+pub(crate) struct Accepted {
     /// The batch, modified as the topic config requires.
-    pub batch: Batch,
+    pub(crate) batch: Batch,
     /// Whether the batch was recompressed.
-    pub converted: bool,
+    pub(crate) converted: bool,
 }
 
 impl Refusal {
@@ -163,7 +163,13 @@ pub fn single_batch(records: Option<Records>, version: i16) -> Result<Batch, Ref
 ///
 /// # Errors
 /// Returns [`Refusal`] if the batch is rejected.
-pub fn validate(batch: Batch, config: &TopicConfig, mode: ValidationMode, now_ms: i64) -> Result<Accepted, Refusal> {
+#[cfg(test)]
+pub(crate) fn validate(
+    batch: Batch,
+    config: &TopicConfig,
+    mode: ValidationMode,
+    now_ms: i64,
+) -> Result<Accepted, Refusal> {
     validate_with(batch, config, mode, AppendTime::at(now_ms), None, |_| true)
 }
 

@@ -23,8 +23,6 @@
 //! | The private request | `goatq_rpc::mirror`, and its handler in `goatq-api` |
 //! | Commands | `mirror` in `goatq-cli` |
 
-#![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "an internal crate")]
-
 mod access;
 mod access_keys;
 mod acls;

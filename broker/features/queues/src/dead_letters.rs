@@ -49,7 +49,7 @@ const PRODUCE_VERSION: i16 = 13;
 
 /// Why a record is dead-lettered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Cause {
+pub(crate) enum Cause {
     Rejected,
     DeliveryLimit,
     Expired,
@@ -59,11 +59,11 @@ pub enum Cause {
 
 /// A record that a share group has given up on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct DeadLetter {
-    pub offset: i64,
-    pub deliveries: i16,
-    pub cause: Cause,
-    pub exit: Option<JobExit>,
+pub(crate) struct DeadLetter {
+    pub(crate) offset: i64,
+    pub(crate) deliveries: i16,
+    pub(crate) cause: Cause,
+    pub(crate) exit: Option<JobExit>,
 }
 
 /// Why dead letters were not written.
@@ -143,7 +143,7 @@ impl DeadLetters {
     ///
     /// # Errors
     /// The record of the first letter cannot be read.
-    pub async fn write(
+    pub(crate) async fn write(
         &self,
         group: &str,
         source: &Arc<Partition>,

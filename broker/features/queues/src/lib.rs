@@ -19,8 +19,6 @@
 //! | Requests | `share_fetch`, `share_acknowledge` and `queue_*` in `goatq-api`; `goatq-sqs` |
 //! | Commands | `queue` in `goatq-cli`; `queue_setup`, `worker` and `redrive` in `goatq-admin` |
 
-#![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "an internal crate")]
-
 pub mod dead_letters;
 mod load;
 pub mod loaded;

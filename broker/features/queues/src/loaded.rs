@@ -172,7 +172,7 @@ impl LoadedSharePartition {
     }
 
     /// Applies a member's acknowledgements and waits until they are persisted.
-    pub async fn acknowledge(
+    pub(crate) async fn acknowledge(
         self: &Arc<Self>,
         shares: &Arc<Shares>,
         member: &ByteString,

@@ -11,8 +11,6 @@
 //! | Reading and writing `_schemas`, and validating records | `schemas` in `goatq-node` |
 //! | Commands | `schema` in `goatq-cli`; `schemas` in `goatq-admin` |
 
-#![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "an internal crate")]
-
 mod access;
 mod api;
 mod cache;

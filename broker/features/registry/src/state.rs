@@ -30,7 +30,7 @@ impl StoredSchema {
         self.id
     }
 
-    pub fn kind(&self) -> SchemaType {
+    pub(crate) fn kind(&self) -> SchemaType {
         self.content.schema_type
     }
 

@@ -3,8 +3,6 @@
 //! Ids and GUIDs depend on the printed text, so each format prints as Confluent's registry does. Nothing here reads a
 //! file or the network: a schema can name only its [`Dependency`]s and Protobuf's built-in imports.
 
-#![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "an internal crate")]
-
 mod avro;
 mod document;
 pub mod framing;
@@ -71,9 +69,9 @@ pub struct InvalidSchema(pub String);
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct InvalidValue {
     /// Such as `items[2].price`. Empty for the value as a whole.
-    pub field: String,
+    pub(crate) field: String,
     /// Does not quote the value, because brokers log it.
-    pub reason: String,
+    pub(crate) reason: String,
 }
 
 impl fmt::Display for InvalidValue {

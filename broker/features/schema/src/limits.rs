@@ -3,7 +3,7 @@
 use crate::{Dependency, InvalidSchema, SchemaType};
 
 /// The text of one Avro or JSON schema. A stored record with its escapes must also fit `_schemas`.
-pub const MAX_SCHEMA_BYTES: usize = 1 << 20;
+pub(crate) const MAX_SCHEMA_BYTES: usize = 1 << 20;
 /// The text of one Protobuf schema. Most of a large file is comments, which a registry does not store.
 const MAX_PROTOBUF_BYTES: usize = 6 << 20;
 /// What a registry stores of it.
@@ -13,11 +13,11 @@ pub const MAX_DEPENDENCIES: usize = 1024;
 /// The text of those together.
 pub const MAX_DEPENDENCY_BYTES: usize = 8 << 20;
 /// The memory of one JSON value as a tree.
-pub const MAX_VALUE_MEMORY: usize = 512 << 20;
+pub(crate) const MAX_VALUE_MEMORY: usize = 512 << 20;
 /// Nesting within a schema or a value.
-pub const MAX_DEPTH: usize = 100;
+pub(crate) const MAX_DEPTH: usize = 100;
 /// The steps of one compatibility check, or of reading one value beyond one step for each of its bytes.
-pub const MAX_STEPS: usize = 1_000_000;
+pub(crate) const MAX_STEPS: usize = 1_000_000;
 
 /// Returns the limit on the text that a client sends.
 pub fn max_text_bytes(kind: SchemaType) -> usize {

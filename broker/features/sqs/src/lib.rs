@@ -9,8 +9,6 @@
 //! - [`record`] and [`attributes`] map messages to records, and queue attributes to group configs.
 //! - [`waiting`] holds the long polls, and [`parked`] their connections. [`mover`] runs move tasks.
 
-#![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "an internal crate")]
-
 mod actions;
 mod attributes;
 mod call;

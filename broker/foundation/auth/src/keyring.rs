@@ -51,7 +51,7 @@ impl Keyring {
         keys.map(derive).collect::<Option<_>>().map(Self).ok_or(KeyringError::ShortKey)
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 

@@ -3,8 +3,6 @@
 //! A listener's security protocol selects which of them apply. [`login`] holds a connection's authentication state,
 //! `users` checks credentials, and `scram` implements the exchange that verifies a password without transmitting it.
 
-#![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "an internal crate")]
-
 pub mod access_keys;
 pub mod audit;
 pub mod authorizer;
@@ -46,10 +44,10 @@ pub enum Mechanism {
 
 impl Mechanism {
     /// All supported mechanisms.
-    pub const ALL: [Self; 3] = [Self::Plain, Self::Scram(scram::Hash::Sha256), Self::Scram(scram::Hash::Sha512)];
+    pub(crate) const ALL: [Self; 3] = [Self::Plain, Self::Scram(scram::Hash::Sha256), Self::Scram(scram::Hash::Sha512)];
 
     /// Returns the registered mechanism name.
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Plain => "PLAIN",
             Self::Scram(hash) => hash.mechanism(),

@@ -78,7 +78,7 @@ impl Hash {
 /// The credential that the broker stores. It cannot be used to log in.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Credential {
-    pub salt: Vec<u8>,
+    pub(crate) salt: Vec<u8>,
     pub iterations: i32,
     stored_key: Vec<u8>,
     server_key: Vec<u8>,
@@ -92,7 +92,7 @@ impl Credential {
     }
 
     /// Derives a credential from a plaintext password, with Kafka's default (minimum) iteration count.
-    pub fn from_password(hash: Hash, password: &str, salt: Vec<u8>) -> Self {
+    pub(crate) fn from_password(hash: Hash, password: &str, salt: Vec<u8>) -> Self {
         Self::dummy(salt).with_password(hash, password)
     }
 
@@ -103,7 +103,7 @@ impl Credential {
     }
 
     /// Whether the credential was derived from this password.
-    pub fn matches(&self, hash: Hash, password: &str) -> bool {
+    pub(crate) fn matches(&self, hash: Hash, password: &str) -> bool {
         constant_time_eq(&self.with_password(hash, password).stored_key, &self.stored_key)
     }
 
@@ -147,7 +147,7 @@ pub enum ScramError {
 
 /// The exchange state after the server-first message, while awaiting the client's proof.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Challenge {
+pub(crate) struct Challenge {
     hash: Hash,
     user: String,
     /// The GS2 header of the client-first message, which the client-final message must repeat.
@@ -164,7 +164,7 @@ impl Challenge {
     ///
     /// # Errors
     /// See [`ScramError`].
-    pub fn new(
+    pub(crate) fn new(
         hash: Hash,
         first: &[u8],
         nonce: &str,
@@ -198,7 +198,7 @@ impl Challenge {
     }
 
     /// Returns the user name or token id of the client-first message.
-    pub fn user(&self) -> &str {
+    pub(crate) fn user(&self) -> &str {
         &self.user
     }
 
@@ -211,7 +211,7 @@ impl Challenge {
     ///
     /// # Errors
     /// See [`ScramError`].
-    pub fn finish(self, last: &[u8]) -> Result<(String, String), ScramError> {
+    pub(crate) fn finish(self, last: &[u8]) -> Result<(String, String), ScramError> {
         let last = str::from_utf8(last).map_err(|_| ScramError::Malformed)?;
         let (without_proof, proof) = last.rsplit_once(",p=").ok_or(ScramError::Malformed)?;
         let mut attributes = without_proof.split(',');

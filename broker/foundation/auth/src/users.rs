@@ -70,7 +70,7 @@ impl Exchange {
 /// An authenticated client.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Identity {
-    pub principal: String,
+    pub(crate) principal: String,
     /// When the credential expires.
     pub expiry_ms: Option<i64>,
     pub(crate) is_delegated: bool,

@@ -425,7 +425,7 @@ pub struct TransactionConfig {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ProducerConfig {
     /// `producer.id.expiration.ms`: state of an idle producer is dropped after this time.
-    pub id_expiration: Duration,
+    pub(crate) id_expiration: Duration,
     /// `producer.id.expiration.check.interval.ms`.
     pub id_expiration_check_interval: Duration,
 }

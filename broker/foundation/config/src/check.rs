@@ -10,7 +10,7 @@ pub struct InvalidValue {
     /// Name of the key.
     pub key: String,
     /// The rejected value, or `[hidden]` for secrets.
-    pub value: String,
+    pub(crate) value: String,
     /// The reason it is invalid.
     pub why: String,
 }

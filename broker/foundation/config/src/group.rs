@@ -137,7 +137,7 @@ pub(super) fn bounded_override(name: &str, overrides: &BTreeMap<String, String>,
 
 impl GroupSettings {
     /// Resolves a group's `overrides` against the broker's config layers.
-    pub fn build(overrides: &BTreeMap<String, String>, layers: &Layers<'_>) -> Self {
+    pub(crate) fn build(overrides: &BTreeMap<String, String>, layers: &Layers<'_>) -> Self {
         let values = Values { overrides, layers };
         Self {
             consumers: values.times("consumer.session.timeout.ms", "consumer.heartbeat.interval.ms"),

@@ -42,7 +42,7 @@ impl Kind {
 
 /// How likely an operator is to need a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Importance {
+pub(crate) enum Importance {
     /// Most installations set it.
     High,
     /// Some installations set it.
@@ -109,7 +109,7 @@ pub struct Key {
     /// The built-in default. `None` is Kafka's null, meaning unset.
     pub default: Option<&'static str>,
     /// How prominent it is in listings.
-    pub importance: Importance,
+    pub(crate) importance: Importance,
     /// The update mode. Irrelevant for topic keys, which are all dynamic.
     pub scope: Scope,
     /// The valid values.

@@ -102,7 +102,7 @@ impl<'a> Layers<'a> {
     ///
     /// # Errors
     /// Fails if the value is unparsable.
-    pub fn optional<T: FromStr>(&self, name: &'static str) -> Result<Option<T>, InvalidValue> {
+    pub(crate) fn optional<T: FromStr>(&self, name: &'static str) -> Result<Option<T>, InvalidValue> {
         let Some(text) = self.value(name).map(str::trim) else { return Ok(None) };
         text.parse().map(Some).map_err(|_| invalid(name, text, "the value has the wrong type for this key"))
     }
@@ -122,7 +122,7 @@ impl<'a> Layers<'a> {
     }
 
     /// Returns the broker values that a topic key inherits when it has no override. See [`Self::synonyms`].
-    pub fn topic_synonyms(&self, topic_key: &str) -> Vec<Layered<'a>> {
+    pub(crate) fn topic_synonyms(&self, topic_key: &str) -> Vec<Layered<'a>> {
         let names: Vec<_> = table::topic_synonyms(topic_key).iter().map(|(name, _)| *name).collect();
         let mut found = self.values(&names);
         let first = found.iter().position(|layered| layered.name == names[0]).unwrap_or(found.len());

@@ -4,8 +4,6 @@
 //! dynamic, static (file, environment, `--set`), built-in default. A topic override takes precedence over all of these.
 //! For the settings that elections rely on, the value stored in the metadata replaces the static one.
 
-#![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "an internal crate")]
-
 pub mod broker;
 mod build;
 pub mod check;

@@ -9,7 +9,7 @@ use goatq_text::host_port::HostPort;
 
 /// An error parsing a listener or the security protocol map.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum ListenerError {
+pub(crate) enum ListenerError {
     /// Not of the form `NAME://host:port`.
     #[error("{0:?} is not a listener: expected NAME://host:port")]
     Form(String),
@@ -26,7 +26,7 @@ pub enum ListenerError {
 
 /// Security protocols by listener name, as in `listener.security.protocol.map`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct SecurityMap(BTreeMap<String, SecurityProtocol>);
+pub(crate) struct SecurityMap(BTreeMap<String, SecurityProtocol>);
 
 impl SecurityMap {
     /// Parses `NAME:PROTOCOL` pairs. Names in `default_plaintext` default to PLAINTEXT, as controller listeners do in
@@ -34,7 +34,7 @@ impl SecurityMap {
     ///
     /// # Errors
     /// Fails on the first malformed pair.
-    pub fn parse<'a>(
+    pub(crate) fn parse<'a>(
         pairs: impl Iterator<Item = &'a str>,
         default_plaintext: impl Iterator<Item = &'a str>,
     ) -> Result<Self, ListenerError> {
@@ -71,7 +71,7 @@ impl Listener {
     ///
     /// # Errors
     /// See [`ListenerError`].
-    pub fn parse(text: &str, security: &SecurityMap) -> Result<Self, ListenerError> {
+    pub(crate) fn parse(text: &str, security: &SecurityMap) -> Result<Self, ListenerError> {
         let malformed = || ListenerError::Form(text.to_owned());
         let (name, address) = text.split_once("://").ok_or_else(malformed)?;
         let HostPort { host, port } = HostPort::parse_strict(address).ok_or_else(malformed)?;
@@ -89,7 +89,7 @@ impl Listener {
     }
 
     /// Returns whether the listener is reachable only from this machine.
-    pub fn is_loopback(&self) -> bool {
+    pub(crate) fn is_loopback(&self) -> bool {
         self.host.eq_ignore_ascii_case("localhost") || self.host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
     }
 }

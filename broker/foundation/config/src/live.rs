@@ -161,7 +161,7 @@ impl LiveConfig {
     ///
     /// # Errors
     /// Returns the cross-key constraints they would violate.
-    pub fn check(&self, dynamic: &Dynamic) -> Result<(), ConfigErrors> {
+    pub(crate) fn check(&self, dynamic: &Dynamic) -> Result<(), ConfigErrors> {
         let mut dynamic = dynamic.clone();
         self.settings.references.decrypt_dynamic(&mut dynamic).map_err(|problem| ConfigErrors(vec![problem]))?;
         build(&self.settings, &dynamic, &self.machine).map(drop)
@@ -171,7 +171,8 @@ impl LiveConfig {
     ///
     /// # Errors
     /// Returns the validation errors and keeps the previous values.
-    pub fn apply(&self, mut dynamic: Dynamic) -> Result<Arc<BrokerConfig>, ConfigErrors> {
+    #[cfg(test)]
+    pub(crate) fn apply(&self, mut dynamic: Dynamic) -> Result<Arc<BrokerConfig>, ConfigErrors> {
         self.settings.references.resolve_dynamic(&mut dynamic).map_err(|problem| ConfigErrors(vec![problem]))?;
         let config = Arc::new(build(&self.settings, &dynamic, &self.machine)?);
         self.publish(dynamic, config, BTreeMap::new());

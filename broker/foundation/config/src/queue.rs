@@ -134,7 +134,7 @@ pub struct RetryBackoff {
     pub(crate) max_ms: i64,
     pub(crate) multiplier: f64,
     /// The largest fraction that is added at random.
-    pub jitter: f64,
+    pub(crate) jitter: f64,
 }
 
 impl RetryBackoff {
@@ -159,7 +159,7 @@ pub struct GroupQueue {
     pub filter: Filter,
     /// See [`registry`].
     pub topics: Vec<String>,
-    pub delay_ms: Option<i64>,
+    pub(crate) delay_ms: Option<i64>,
     pub ttl_ms: Option<i64>,
     /// Per partition.
     pub max_depth: Option<i64>,

@@ -95,7 +95,7 @@ pub struct ConfiguredUsers {
     /// The logins of the nodes themselves, and the bootstrap user. Each cluster has its own passwords for them.
     pub nodes: BTreeSet<String>,
     /// Those of `nodes` with which this node really logs in to others. Their credentials never leave the cluster.
-    pub inter_node: BTreeSet<String>,
+    pub(crate) inter_node: BTreeSet<String>,
     /// Those of the options `user_NAME`.
     pub listed: BTreeSet<String>,
 }

@@ -23,7 +23,7 @@ pub enum Origin {
     Environment(String),
     /// By `--set`.
     CommandLine,
-    /// By the program that embeds the node.
+    /// By goatQ itself, or by a test.
     Program,
 }
 
@@ -171,7 +171,7 @@ impl Settings {
     }
 
     /// Returns a key's default on this machine.
-    pub fn default_of(&self, name: &str) -> Option<&str> {
+    pub(crate) fn default_of(&self, name: &str) -> Option<&str> {
         match self.defaults.get(name) {
             Some(value) => Some(value),
             None => table::broker_key(name).and_then(|key| key.default),

@@ -18,7 +18,7 @@ pub enum ThrottledReplicas {
 
 impl ThrottledReplicas {
     /// Parses an already validated value, skipping entries that are not number pairs.
-    pub fn parse(text: &str) -> Self {
+    pub(crate) fn parse(text: &str) -> Self {
         if text.trim() == "*" {
             return Self::All;
         }

@@ -131,7 +131,7 @@ impl Values<'_> {
 
 impl TopicConfig {
     /// Resolves a topic's `overrides` against the broker's config layers.
-    pub fn build(overrides: &BTreeMap<String, String>, layers: &Layers<'_>) -> Self {
+    pub(crate) fn build(overrides: &BTreeMap<String, String>, layers: &Layers<'_>) -> Self {
         let values = Values { overrides, layers };
         let log = values.log();
         Self {

@@ -4,8 +4,6 @@
 //! 2. A segment object is never overwritten: each upload has its own id.
 //! 3. A reader returns only checked bytes. The manifest's [`Seal`] covers the footer, which covers each block.
 
-#![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "an internal crate")]
-
 mod bucket;
 mod directory;
 mod document;

@@ -3,8 +3,6 @@
 //! Each one is a version of Envelope (key 58), from 10000 on. ApiVersions does not list them, and Kafka's brokers do not
 //! serve them. Each has a module here, a handler in the API table and a row in `docs/reference/private-requests.md`.
 
-#![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "an internal crate")]
-
 pub mod access_keys;
 pub mod backup;
 pub mod describe_activity;

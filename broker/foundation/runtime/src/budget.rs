@@ -60,7 +60,7 @@ impl MemoryBudget {
     }
 
     /// Returns the size of the budget in bytes.
-    pub fn total(&self) -> usize {
+    pub(crate) fn total(&self) -> usize {
         self.pool.limit()
     }
 
@@ -93,7 +93,7 @@ impl MemoryBudget {
     }
 
     /// Waits in FIFO order until `bytes` are free and reserves them. Cancel-safe.
-    pub async fn charge(&self, bytes: usize) -> Charge {
+    pub(crate) async fn charge(&self, bytes: usize) -> Charge {
         self.pool.lease(&self.holder, bytes.min(self.total())).await.into()
     }
 
@@ -125,7 +125,7 @@ impl From<Lease> for Charge {
 
 impl Charge {
     /// Merges another charge from the same budget into this one.
-    pub fn add(&mut self, more: Charge) {
+    pub(crate) fn add(&mut self, more: Charge) {
         self.lease.merge(more.lease);
     }
 

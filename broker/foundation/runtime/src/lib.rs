@@ -2,8 +2,6 @@
 //!
 //! [`telemetry`] holds metrics, log levels and health, and builds on the other modules.
 
-#![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "an internal crate")]
-
 pub mod budget;
 pub mod clock;
 pub mod connection_table;

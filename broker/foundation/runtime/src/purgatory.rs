@@ -93,7 +93,8 @@ impl Purgatory {
     }
 
     /// Returns the total number of watchers ever registered.
-    pub fn total_registered(&self) -> u64 {
+    #[cfg(test)]
+    pub(crate) fn total_registered(&self) -> u64 {
         self.total_registered.load(Ordering::Relaxed)
     }
 }

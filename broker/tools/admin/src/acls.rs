@@ -74,12 +74,12 @@ pub struct Acl {
 /// Selects the ACLs that equal every given field.
 #[derive(Debug, Clone, Default, Deserialize)]
 pub struct AclFilter {
-    pub principal: Option<String>,
-    pub host: Option<String>,
+    pub(crate) principal: Option<String>,
+    pub(crate) host: Option<String>,
     pub(crate) resource_type: Option<ResourceType>,
     pub(crate) resource_name: Option<String>,
     pub(crate) pattern_type: Option<PatternType>,
-    pub operation: Option<Operation>,
+    pub(crate) operation: Option<Operation>,
     pub(crate) permission: Option<Permission>,
 }
 

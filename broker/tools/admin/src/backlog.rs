@@ -15,7 +15,7 @@ pub(crate) const PARALLEL: usize = 16;
 
 /// What a change of configs would remove from a backlog.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Losses {
+pub(crate) struct Losses {
     pub(crate) certain: i64,
     /// The records that the leaders could not examine.
     pub(crate) possible: i64,
@@ -47,14 +47,14 @@ impl Admin {
     }
 
     /// Finishes the records of a topic that no worker of the queue holds. Returns their number.
-    pub async fn purge_queue(&self, group: &str, topic: &str) -> Result<i64> {
+    pub(crate) async fn purge_queue(&self, group: &str, topic: &str) -> Result<i64> {
         let partitions = stream::iter(self.topic(topic).await?.indexes());
         let purges = partitions.map(|partition| self.ask_leader(request(PURGE, group, topic, partition)));
         purges.buffer_unordered(PARALLEL).try_fold(0, async |total, purged| Ok(total + purged.records)).await
     }
 
     /// Returns what `changes` to group and topic configs would remove from the partitions.
-    pub async fn preview_losses(
+    pub(crate) async fn preview_losses(
         &self,
         partitions: &[QueuePartition],
         changes: &BTreeMap<String, Option<String>>,

@@ -73,7 +73,7 @@ pub struct LogDir {
     pub offline: bool,
     pub(crate) cordoned: bool,
     pub(crate) total_bytes: Option<u64>,
-    pub free_bytes: Option<u64>,
+    pub(crate) free_bytes: Option<u64>,
     pub replicas: Vec<ReplicaSize>,
 }
 
@@ -90,7 +90,7 @@ pub struct ReplicaSize {
 pub struct Reassignment {
     pub topic: String,
     pub partition: i32,
-    pub replicas: Vec<i32>,
+    pub(crate) replicas: Vec<i32>,
     pub adding: Vec<i32>,
     pub removing: Vec<i32>,
 }

@@ -165,7 +165,7 @@ impl Admin {
     }
 
     /// Checks the changes of [`Self::alter_configs`] without applying them.
-    pub async fn validate_configs(
+    pub(crate) async fn validate_configs(
         &self,
         resource: &Resource,
         changes: &BTreeMap<String, Option<String>>,

@@ -168,7 +168,7 @@ impl From<ErrorCode> for AdminError {
 }
 
 /// Converts a response's error code into an error, with the broker's message if that adds to the code.
-pub fn check(code: i16, message: Option<&str>) -> Result<()> {
+pub(crate) fn check(code: i16, message: Option<&str>) -> Result<()> {
     let code = ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError);
     if code.is_none() {
         return Ok(());

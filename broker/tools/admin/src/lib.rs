@@ -3,8 +3,6 @@
 //! Every operation consists of Kafka requests, so the brokers authorize, throttle and audit it. Operations on many
 //! partitions or groups send a few requests per broker. The caller supplies the connections through a [`Connector`].
 
-#![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "an internal crate")]
-
 pub mod access_keys;
 pub mod acls;
 pub mod backlog;
@@ -56,7 +54,7 @@ pub use client::Target;
 pub use error::AdminError;
 pub use error::ErrorKind;
 pub use error::Result;
-pub use error::check;
+pub(crate) use error::check;
 
 /// Converts Kafka's -1 for "unknown" to `None`.
 fn known(number: i64) -> Option<i64> {

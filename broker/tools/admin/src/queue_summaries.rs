@@ -109,7 +109,7 @@ impl Admin {
     }
 
     /// Waits until a queue has started in every partition of a topic.
-    pub async fn wait_for_queue(&self, name: &str, topic: &str) -> Result<()> {
+    pub(crate) async fn wait_for_queue(&self, name: &str, topic: &str) -> Result<()> {
         let expected = self.topic(topic).await?.partitions.len();
         self.retrying(|| async {
             let group = self.share_group(name).await.map_err(|error| match error.kind {

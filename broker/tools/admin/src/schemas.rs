@@ -80,8 +80,8 @@ pub struct StoredSchema {
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct SubjectVersion {
-    pub subject: String,
-    pub version: i32,
+    pub(crate) subject: String,
+    pub(crate) version: i32,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]

@@ -86,7 +86,7 @@ pub struct NewTopic {
 
 #[derive(Debug, Clone, Serialize)]
 pub struct CreatedTopic {
-    pub name: String,
+    pub(crate) name: String,
     pub partitions: i32,
     pub replication_factor: i16,
 }
@@ -193,7 +193,7 @@ impl Admin {
     }
 
     /// Waits until the responding broker knows a topic that was just created, perhaps through another broker.
-    pub async fn wait_for_topic(&self, name: &str) -> Result<()> {
+    pub(crate) async fn wait_for_topic(&self, name: &str) -> Result<()> {
         let transient = |error: AdminError| match error.kind {
             ErrorKind::NotFound => AdminError { kind: ErrorKind::Failed, ..error },
             _ => error,

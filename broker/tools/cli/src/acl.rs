@@ -206,7 +206,7 @@ impl Selection {
     }
 }
 
-pub async fn run(admin: &Admin, args: &ClientArgs, command: &AclCommand) -> anyhow::Result<ExitCode> {
+pub(crate) async fn run(admin: &Admin, args: &ClientArgs, command: &AclCommand) -> anyhow::Result<ExitCode> {
     match command {
         AclCommand::List(selection) => {
             let acls = selection.matching(admin).await?;

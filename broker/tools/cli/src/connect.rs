@@ -121,7 +121,7 @@ impl<C: Subcommand> Remote<C> {
         Ok(run(&self.args, &self.command).unwrap_or_else(|error| exit::report(&error)))
     }
 
-    pub fn run(
+    pub(crate) fn run(
         &self,
         run: impl AsyncFnOnce(&Admin, &ClientArgs, &C) -> anyhow::Result<ExitCode>,
     ) -> anyhow::Result<ExitCode> {

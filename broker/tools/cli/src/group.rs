@@ -113,7 +113,7 @@ fn group_type(text: &str) -> Result<GroupType, &'static str> {
     GroupType::from_name(text).ok_or("expected classic, consumer, share or streams")
 }
 
-pub async fn run(admin: &Admin, args: &ClientArgs, command: &GroupCommand) -> anyhow::Result<ExitCode> {
+pub(crate) async fn run(admin: &Admin, args: &ClientArgs, command: &GroupCommand) -> anyhow::Result<ExitCode> {
     match command {
         GroupCommand::List { groups, regex, group_type } => {
             let mut groups = find_reachable(admin, &Names::new("group", groups, *regex)?, false).await?;

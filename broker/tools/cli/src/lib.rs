@@ -1,7 +1,5 @@
 //! The subcommands of `goatq` that connect to a cluster, and what they share: arguments, output and exit codes.
 
-#![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "an internal crate")]
-
 #[macro_use]
 pub mod output;
 

@@ -130,7 +130,7 @@ pub struct PromoteArgs {
     timeout: Duration,
 }
 
-pub async fn run(admin: &Admin, client: &ClientArgs, command: &MirrorCommand) -> anyhow::Result<ExitCode> {
+pub(crate) async fn run(admin: &Admin, client: &ClientArgs, command: &MirrorCommand) -> anyhow::Result<ExitCode> {
     match command {
         MirrorCommand::Create(arguments) => create(client, admin, arguments).await,
         MirrorCommand::Promote(arguments) => promote(client, admin, arguments).await,

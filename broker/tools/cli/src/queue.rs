@@ -57,7 +57,7 @@ pub enum QueueCommand {
     Delete(remove::Delete),
 }
 
-pub async fn run(admin: &Admin, args: &ClientArgs, command: &QueueCommand) -> anyhow::Result<ExitCode> {
+pub(crate) async fn run(admin: &Admin, args: &ClientArgs, command: &QueueCommand) -> anyhow::Result<ExitCode> {
     if matches!(command, QueueCommand::Receive(_) | QueueCommand::Work(_)) {
         args.refuse_doubtful_target()?;
     }

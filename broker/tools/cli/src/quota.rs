@@ -100,7 +100,7 @@ impl EntityArgs {
     }
 }
 
-pub async fn run(admin: &Admin, args: &ClientArgs, command: &QuotaCommand) -> anyhow::Result<ExitCode> {
+pub(crate) async fn run(admin: &Admin, args: &ClientArgs, command: &QuotaCommand) -> anyhow::Result<ExitCode> {
     match command {
         QuotaCommand::List(entity) => {
             let mut quotas = admin.quotas().await?;

@@ -40,7 +40,7 @@ pub enum SchemaCommand {
     Mode(settings::Mode),
 }
 
-pub async fn run(admin: &Admin, args: &ClientArgs, command: &SchemaCommand) -> anyhow::Result<ExitCode> {
+pub(crate) async fn run(admin: &Admin, args: &ClientArgs, command: &SchemaCommand) -> anyhow::Result<ExitCode> {
     match command {
         SchemaCommand::List(command) => command.run(admin, args).await,
         SchemaCommand::Show(command) => command.run(admin, args).await,

@@ -52,7 +52,7 @@ pub fn handle_as_init() -> io::Result<()> {
 }
 
 /// Returns a token that the first signal cancels. Once it is cancelled, a signal ends the process with exit code 1.
-pub fn graceful() -> io::Result<CancellationToken> {
+pub(crate) fn graceful() -> io::Result<CancellationToken> {
     let token = STATE.lock().graceful.get_or_insert_default().clone();
     listen().map(|()| token)
 }

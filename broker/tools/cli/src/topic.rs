@@ -53,7 +53,7 @@ pub enum TopicCommand {
     Resend(Box<resend::Resend>),
 }
 
-pub async fn run(admin: &Admin, args: &ClientArgs, command: &TopicCommand) -> anyhow::Result<ExitCode> {
+pub(crate) async fn run(admin: &Admin, args: &ClientArgs, command: &TopicCommand) -> anyhow::Result<ExitCode> {
     match command {
         TopicCommand::List(command) => command.run(admin, args).await,
         TopicCommand::Describe(command) => command.run(admin, args).await,

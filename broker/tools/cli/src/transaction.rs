@@ -32,7 +32,7 @@ pub enum TransactionCommand {
     },
 }
 
-pub async fn run(admin: &Admin, args: &ClientArgs, command: &TransactionCommand) -> anyhow::Result<ExitCode> {
+pub(crate) async fn run(admin: &Admin, args: &ClientArgs, command: &TransactionCommand) -> anyhow::Result<ExitCode> {
     match command {
         TransactionCommand::List { open } => {
             let mut all = admin.transactions().await?;

@@ -120,7 +120,7 @@ impl Credentials {
     }
 }
 
-pub async fn run(admin: &Admin, args: &ClientArgs, command: &UserCommand) -> anyhow::Result<ExitCode> {
+pub(crate) async fn run(admin: &Admin, args: &ClientArgs, command: &UserCommand) -> anyhow::Result<ExitCode> {
     let (name, status) = match command {
         UserCommand::Key(command) => return keys::run(admin, args, command).await,
         UserCommand::List => {

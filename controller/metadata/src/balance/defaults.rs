@@ -22,9 +22,9 @@ pub const COORDINATOR_KEYS: [(&str, &str); 2] =
 /// A default with which one broker keeps or accepts less than another.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Stricter {
-    pub key: String,
-    pub value: String,
-    pub other_value: String,
+    pub(crate) key: String,
+    pub(crate) value: String,
+    pub(crate) other_value: String,
 }
 
 impl Stricter {

@@ -91,7 +91,7 @@ impl BalanceSettings {
 }
 
 /// Returns the brokers that the dynamic config marks for draining.
-pub fn drained(configs: &ConfigsImage) -> BTreeSet<i32> {
+pub(crate) fn drained(configs: &ConfigsImage) -> BTreeSet<i32> {
     broker_ids(configs, DRAIN)
 }
 

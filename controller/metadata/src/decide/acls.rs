@@ -77,7 +77,7 @@ impl AclFilter {
     }
 
     /// Whether the filter matches `acl`.
-    pub fn matches(&self, acl: &Acl) -> bool {
+    pub(crate) fn matches(&self, acl: &Acl) -> bool {
         fn field_matches<T: PartialEq>(expected: &Option<T>, actual: &T) -> bool {
             expected.as_ref().is_none_or(|expected| expected == actual)
         }
@@ -138,11 +138,11 @@ impl Command for DeleteAcls {
     }
 }
 
-pub fn acl_record(acl: &Acl, removed: bool) -> MetadataRecord {
+pub(crate) fn acl_record(acl: &Acl, removed: bool) -> MetadataRecord {
     acl_body(acl, removed).into()
 }
 
-pub fn acl_body(acl: &Acl, removed: bool) -> AclRecord {
+pub(crate) fn acl_body(acl: &Acl, removed: bool) -> AclRecord {
     AclRecord {
         resource_type: acl.resource_type.id(),
         resource_name: acl.resource_name.clone(),

@@ -147,19 +147,6 @@ fn check<'a>(image: &'a MetadataImage, broker: i32, new: &NewIsr) -> Result<Foun
     Ok((topic, partition))
 }
 
-/// Validates the ISR that `broker` proposes. `epoch_of` returns the broker epoch of each broker that may lead.
-///
-/// # Errors
-/// See [`AlterPartitionError`].
-pub fn check_isr(
-    partition: &PartitionImage,
-    broker: i32,
-    new: &NewIsr,
-    epoch_of: impl Fn(i32) -> Option<i64>,
-) -> Result<(), AlterPartitionError> {
-    check_marked_isr(partition, &Marks::default(), broker, new, epoch_of)
-}
-
 /// Like [`check_isr`], for a partition that may have marks.
 pub fn check_marked_isr(
     partition: &PartitionImage,

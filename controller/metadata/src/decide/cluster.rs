@@ -17,9 +17,9 @@ pub struct FormCluster {
 #[error("the metadata log belongs to cluster {found}, not to {expected}")]
 pub struct WrongCluster {
     /// The id that was configured.
-    pub expected: ByteString,
+    pub(crate) expected: ByteString,
     /// The id in the log.
-    pub found: ByteString,
+    pub(crate) found: ByteString,
 }
 
 impl Command for FormCluster {

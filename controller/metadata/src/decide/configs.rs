@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// Maximum value length in bytes, which is the limit of a protocol string.
-pub const MAX_VALUE: usize = i16::MAX as usize;
+pub(crate) const MAX_VALUE: usize = i16::MAX as usize;
 
 /// A config key and value. Clients can send a null value, which is rejected.
 pub type ConfigPair = (ByteString, Option<ByteString>);
@@ -362,7 +362,7 @@ fn difference(cx: &Context<'_>, resource: &ConfigResource, after: &BTreeMap<Stri
         .collect()
 }
 
-pub fn config_record(resource: &ConfigResource, key: &str, value: Option<&String>) -> MetadataRecord {
+pub(crate) fn config_record(resource: &ConfigResource, key: &str, value: Option<&String>) -> MetadataRecord {
     ConfigRecord {
         resource_type: resource.kind.id(),
         resource_name: resource.name.as_str().into(),

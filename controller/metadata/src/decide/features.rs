@@ -146,7 +146,7 @@ pub fn raise_format_level(cx: &Context<'_>, level: i16) -> Vec<MetadataRecord> {
 }
 
 /// The record that finalizes a level.
-pub fn level_record(name: &ByteString, level: i16) -> MetadataRecord {
+pub(crate) fn level_record(name: &ByteString, level: i16) -> MetadataRecord {
     match &**name {
         FORMAT_FEATURE => FormatLevelRecord { level }.into(),
         _ => FeatureLevelRecord { name: name.clone(), level }.into(),

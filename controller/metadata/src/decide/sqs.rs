@@ -9,7 +9,7 @@ use crate::image::MetadataImage;
 use crate::record::annotation;
 
 /// The most keys of one subject.
-pub const MAX_KEYS: usize = 10_000;
+pub(crate) const MAX_KEYS: usize = 10_000;
 
 /// A kind of value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

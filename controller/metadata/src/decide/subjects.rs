@@ -60,8 +60,8 @@ enum Secrecy {
 
 /// A subject without its types.
 #[derive(Clone, Copy)]
-pub struct Row {
-    pub name: &'static str,
+pub(crate) struct Row {
+    pub(crate) name: &'static str,
     secrecy: Secrecy,
     can_read: fn(&str, &str) -> bool,
 }
@@ -84,10 +84,10 @@ pub fn unreadable_annotations(image: &MetadataImage) -> Vec<String> {
 
 /// A stored value does not have its subject's type. [`unreadable_annotations`] reports it.
 #[derive(Debug)]
-pub struct Unreadable;
+pub(crate) struct Unreadable;
 
 pub struct Subject<K, V> {
-    pub row: Row,
+    pub(crate) row: Row,
     mirror_id: Option<Uuid>,
     types: PhantomData<(K, V)>,
 }
@@ -99,44 +99,44 @@ impl<K: Stored, V: Stored> Subject<K, V> {
     }
 
     /// Returns one mirror's subject of this kind, which is stored as `NAME/MIRROR_ID`.
-    pub fn of_mirror(self, mirror_id: Uuid) -> Self {
+    pub(crate) fn of_mirror(self, mirror_id: Uuid) -> Self {
         Self { mirror_id: Some(mirror_id), ..self }
     }
 
-    pub fn name(&self) -> String {
+    pub(crate) fn name(&self) -> String {
         self.mirror_id.map_or_else(|| self.row.name.to_owned(), |id| format!("{}/{id}", self.row.name))
     }
 
-    pub fn is_empty(&self, image: &MetadataImage) -> bool {
+    pub(crate) fn is_empty(&self, image: &MetadataImage) -> bool {
         image.annotations().of(&self.name()).next().is_none()
     }
 
     /// Iterates over the keys that can be read.
-    pub fn keys<'a>(&self, image: &'a MetadataImage) -> impl Iterator<Item = K> + use<'a, K, V> {
+    pub(crate) fn keys<'a>(&self, image: &'a MetadataImage) -> impl Iterator<Item = K> + use<'a, K, V> {
         image.annotations().of(&self.name()).filter_map(|(key, _)| K::decode(key))
     }
 
     /// Returns a value as it is stored.
-    pub fn text<'a>(&self, image: &'a MetadataImage, key: &K) -> Option<&'a str> {
+    pub(crate) fn text<'a>(&self, image: &'a MetadataImage, key: &K) -> Option<&'a str> {
         image.annotations().get(&self.name(), &key.encode())
     }
 
-    pub fn read(&self, image: &MetadataImage, key: &K) -> Result<Option<V>, Unreadable> {
+    pub(crate) fn read(&self, image: &MetadataImage, key: &K) -> Result<Option<V>, Unreadable> {
         self.text(image, key).map(|value| V::decode(value).ok_or(Unreadable)).transpose()
     }
 
     /// Iterates over the entries that can be read, in the order of the stored keys.
-    pub fn readable<'a>(&self, image: &'a MetadataImage) -> impl Iterator<Item = (K, V)> + use<'a, K, V> {
+    pub(crate) fn readable<'a>(&self, image: &'a MetadataImage) -> impl Iterator<Item = (K, V)> + use<'a, K, V> {
         image.annotations().of(&self.name()).filter_map(|(key, value)| Some((K::decode(key)?, V::decode(value)?)))
     }
 
     /// Returns the record that sets a value, or removes it if `value` is `None`.
-    pub fn set(&self, key: &K, value: Option<&V>) -> MetadataRecord {
+    pub(crate) fn set(&self, key: &K, value: Option<&V>) -> MetadataRecord {
         annotation(&self.name(), &key.encode(), value.map(V::encode).as_deref())
     }
 
     /// Returns the records that remove the obsolete keys, and those that cannot be read.
-    pub fn remove_if(&self, image: &MetadataImage, is_obsolete: impl Fn(K) -> bool) -> Vec<MetadataRecord> {
+    pub(crate) fn remove_if(&self, image: &MetadataImage, is_obsolete: impl Fn(K) -> bool) -> Vec<MetadataRecord> {
         let name = self.name();
         let obsolete = image.annotations().of(&name).filter(|(key, _)| K::decode(key).is_none_or(&is_obsolete));
         obsolete.map(|(key, _)| annotation(&name, key, None)).collect()

@@ -182,7 +182,7 @@ pub fn is_in_grace(image: &MetadataImage, topic_id: Uuid, now_ms: i64) -> bool {
 
 /// Returns the grace periods of the topics that were undeleted below format level 3. That level did not store them:
 /// each lasted until its topic would have been purged.
-pub fn implied_grace(image: &MetadataImage) -> Vec<MetadataRecord> {
+pub(crate) fn implied_grace(image: &MetadataImage) -> Vec<MetadataRecord> {
     let deletions = image.topics.iter().filter_map(|topic| image.topics.deletions().get(topic.id));
     deletions.map(|deletion| UNDELETE_GRACE.set(&deletion.topic_id, Some(&deletion.expires_ms))).collect()
 }

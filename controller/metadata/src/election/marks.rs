@@ -65,7 +65,7 @@ impl Change<'_> {
 impl Change<'_> {
     /// Returns the records of the change and of its marks. Adds a note if a recoverable topic is left to a replica that
     /// may have lost records.
-    pub fn records(self, topic: &TopicImage, partition_id: i32) -> impl Iterator<Item = MetadataRecord> + use<> {
+    pub(crate) fn records(self, topic: &TopicImage, partition_id: i32) -> impl Iterator<Item = MetadataRecord> + use<> {
         let is_incomplete = topic.is_deleted() && self.ineligible.iter().any(|replica| self.after.isr == [*replica]);
         let note = is_incomplete.then(|| IncompletePartitionRecord { topic_id: topic.id, partition_id }.into());
         let before = self.marks_before.clone();
@@ -77,11 +77,11 @@ impl Change<'_> {
 
     /// Bumps the partition epoch even if nothing else changes.
     #[must_use]
-    pub fn in_new_partition_epoch(self) -> Self {
+    pub(crate) fn in_new_partition_epoch(self) -> Self {
         Self { bumps_partition_epoch: true, ..self }
     }
 
-    pub fn marks(&self) -> &Marks {
+    pub(crate) fn marks(&self) -> &Marks {
         &self.marks
     }
 

@@ -137,7 +137,7 @@ impl AclsImage {
     }
 
     /// Whether any ACL was created or deleted between this image and `after`.
-    pub fn differs(&self, after: &AclsImage) -> bool {
+    pub(crate) fn differs(&self, after: &AclsImage) -> bool {
         let mut differs = false;
         self.acls.diff(&after.acls, |_, before, now| differs |= before != now);
         differs
@@ -157,15 +157,15 @@ impl AclsImage {
         self.acls.len()
     }
 
-    pub fn map(&self) -> &OrderedMap<Acl, ()> {
+    pub(crate) fn map(&self) -> &OrderedMap<Acl, ()> {
         &self.acls
     }
 
-    pub fn add(&mut self, acl: Acl) {
+    pub(crate) fn add(&mut self, acl: Acl) {
         self.acls.insert(acl, ());
     }
 
-    pub fn remove(&mut self, acl: &Acl) {
+    pub(crate) fn remove(&mut self, acl: &Acl) {
         self.acls.remove(acl);
     }
 }

@@ -30,18 +30,18 @@ impl AnnotationsImage {
     }
 
     /// Iterates over the keys and values of a subject, in the order of the keys.
-    pub fn of<'a>(&'a self, subject: &str) -> impl Iterator<Item = (&'a str, &'a str)> + use<'a> {
+    pub(crate) fn of<'a>(&'a self, subject: &str) -> impl Iterator<Item = (&'a str, &'a str)> + use<'a> {
         let values = self.by_subject.get(subject).into_iter().flat_map(OrderedMap::iter);
         values.map(|(key, value)| (key.as_str(), value.as_str()))
     }
 
     /// Iterates over all subjects, keys and values, in sort order.
-    pub fn iter(&self) -> impl Iterator<Item = (&str, &str, &str)> + '_ {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&str, &str, &str)> + '_ {
         self.by_subject.keys().flat_map(|subject| self.of(subject).map(|(key, value)| (subject.as_str(), key, value)))
     }
 
     /// Sets a value, or removes it if `value` is `None`.
-    pub fn set(&mut self, subject: &str, key: &str, value: Option<&str>) {
+    pub(crate) fn set(&mut self, subject: &str, key: &str, value: Option<&str>) {
         let mut values = self.by_subject.get(subject).cloned().unwrap_or_default();
         match value {
             Some(value) => values.insert(key.to_owned(), value.to_owned()),

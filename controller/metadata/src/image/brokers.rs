@@ -169,24 +169,19 @@ impl BrokersImage {
         self.by_id.len()
     }
 
-    /// Whether no broker is registered.
-    pub fn is_empty(&self) -> bool {
-        self.by_id.is_empty()
-    }
-
-    pub fn map(&self) -> &OrderedMap<i32, Arc<BrokerImage>> {
+    pub(crate) fn map(&self) -> &OrderedMap<i32, Arc<BrokerImage>> {
         &self.by_id
     }
 
-    pub fn set(&mut self, broker: BrokerImage) {
+    pub(crate) fn set(&mut self, broker: BrokerImage) {
         self.by_id.insert(broker.id, Arc::new(broker));
     }
 
-    pub fn get_mut(&mut self, id: i32) -> Option<&mut BrokerImage> {
+    pub(crate) fn get_mut(&mut self, id: i32) -> Option<&mut BrokerImage> {
         self.by_id.get_mut(&id).map(Arc::make_mut)
     }
 
-    pub fn remove(&mut self, id: i32) {
+    pub(crate) fn remove(&mut self, id: i32) {
         self.by_id.remove(&id);
     }
 }

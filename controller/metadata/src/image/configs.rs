@@ -128,14 +128,14 @@ pub struct ConfigsImage {
     /// SCRAM users that have had a credential deleted, and whether one such credential was half of a pair.
     deleted_users: OrderedMap<ConfigResource, bool>,
     /// Delegation tokens by id, kept with the other credentials.
-    pub tokens: OrderedMap<String, Arc<DelegationTokenRecord>>,
+    pub(crate) tokens: OrderedMap<String, Arc<DelegationTokenRecord>>,
     /// Stored in config records, like the rest.
-    pub annotations: AnnotationsImage,
+    pub(crate) annotations: AnnotationsImage,
 }
 
 impl ConfigsImage {
     /// Returns a resource's overrides, or `None` if it has none.
-    pub fn get(&self, resource: &ConfigResource) -> Option<&BTreeMap<String, String>> {
+    pub(crate) fn get(&self, resource: &ConfigResource) -> Option<&BTreeMap<String, String>> {
         self.by_resource.get(resource).map(|found| &**found)
     }
 
@@ -169,7 +169,8 @@ impl ConfigsImage {
     }
 
     /// Whether nothing is set.
-    pub fn is_empty(&self) -> bool {
+    #[cfg(test)]
+    pub(crate) fn is_empty(&self) -> bool {
         self.by_resource.is_empty()
     }
 
@@ -185,11 +186,11 @@ impl ConfigsImage {
     }
 
     /// Returns each deleted user with the key that a snapshot removes to record it.
-    pub fn deleted_users(&self) -> impl Iterator<Item = (&ConfigResource, &'static str)> + '_ {
+    pub(crate) fn deleted_users(&self) -> impl Iterator<Item = (&ConfigResource, &'static str)> + '_ {
         self.deleted_users.iter().map(|(user, had_pair)| (user, if *had_pair { PAIR_KEY } else { "" }))
     }
 
-    pub fn map(&self) -> &OrderedMap<ConfigResource, Arc<BTreeMap<String, String>>> {
+    pub(crate) fn map(&self) -> &OrderedMap<ConfigResource, Arc<BTreeMap<String, String>>> {
         &self.by_resource
     }
 
@@ -218,7 +219,7 @@ impl ConfigsImage {
     }
 
     /// Removes all overrides of a resource.
-    pub fn remove(&mut self, resource: &ConfigResource) {
+    pub(crate) fn remove(&mut self, resource: &ConfigResource) {
         self.by_resource.remove(resource);
     }
 }

@@ -46,7 +46,7 @@ impl DeletionsImage {
         differs
     }
 
-    pub fn set(&mut self, deletion: Arc<TopicDeletionRecord>) {
+    pub(crate) fn set(&mut self, deletion: Arc<TopicDeletionRecord>) {
         self.remove(deletion.topic_id);
         for name in &deletion.former_names {
             self.by_former_name.insert((name.clone(), deletion.topic_id), ());
@@ -54,14 +54,14 @@ impl DeletionsImage {
         self.by_id.insert(deletion.topic_id, deletion);
     }
 
-    pub fn remove(&mut self, id: Uuid) {
+    pub(crate) fn remove(&mut self, id: Uuid) {
         for name in self.by_id.remove(&id).iter().flat_map(|deletion| &deletion.former_names) {
             self.by_former_name.remove(&(name.clone(), id));
         }
     }
 
     /// Notes a possible loss, if the topic is recoverable.
-    pub fn mark_incomplete(&mut self, id: Uuid, partition: i32) {
+    pub(crate) fn mark_incomplete(&mut self, id: Uuid, partition: i32) {
         if let Some(deletion) = self.by_id.get_mut(&id).filter(|deletion| is_hidden(&deletion.current_name))
             && let Err(at) = deletion.incomplete_partitions.binary_search(&partition)
         {

@@ -24,7 +24,7 @@ impl FeaturesImage {
     }
 
     /// Returns whether the cluster's format level allows something.
-    pub fn allows(&self, gate: Gate) -> bool {
+    pub(crate) fn allows(&self, gate: Gate) -> bool {
         self.format_level() >= gate.level()
     }
 
@@ -35,7 +35,7 @@ impl FeaturesImage {
     }
 
     /// Sets a level; 0 removes the feature.
-    pub fn set(&mut self, name: &ByteString, level: i16) {
+    pub(crate) fn set(&mut self, name: &ByteString, level: i16) {
         let levels = Arc::make_mut(&mut self.levels);
         if level == 0 {
             levels.remove(&**name);

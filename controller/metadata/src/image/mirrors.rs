@@ -55,12 +55,12 @@ impl ProducerIdRanges {
 /// All mirrors.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MirrorsImage {
-    pub mirrors: OrderedMap<Uuid, Arc<MirrorRecord>>,
+    pub(crate) mirrors: OrderedMap<Uuid, Arc<MirrorRecord>>,
     /// By local topic id. The entry of a promoted topic outlives the topic, so that its mirror does not copy it again.
-    pub topics: OrderedMap<Uuid, Arc<MirrorTopicRecord>>,
+    pub(crate) topics: OrderedMap<Uuid, Arc<MirrorTopicRecord>>,
     /// The mirror that created each ACL.
-    pub acls: OrderedMap<Acl, Uuid>,
-    pub producer_ids: Option<ProducerIdRanges>,
+    pub(crate) acls: OrderedMap<Acl, Uuid>,
+    pub(crate) producer_ids: Option<ProducerIdRanges>,
 }
 
 impl MirrorsImage {
@@ -95,7 +95,7 @@ impl MirrorsImage {
     }
 
     /// Iterates over the ACLs that a mirror created.
-    pub fn acls_of(&self, mirror_id: Uuid) -> impl Iterator<Item = &Acl> + '_ {
+    pub(crate) fn acls_of(&self, mirror_id: Uuid) -> impl Iterator<Item = &Acl> + '_ {
         self.acls.iter().filter(move |(_, owner)| **owner == mirror_id).map(|(acl, _)| acl)
     }
 
@@ -109,7 +109,7 @@ impl MirrorsImage {
         self.producer_ids
     }
 
-    pub fn remove(&mut self, mirror_id: Uuid) {
+    pub(crate) fn remove(&mut self, mirror_id: Uuid) {
         let before = self.clone();
         self.mirrors.remove(&mirror_id);
         for topic in before.topics_of(mirror_id) {

@@ -122,7 +122,7 @@ impl<K: Ord, V> OrderedMap<K, V> {
     }
 
     /// Entries whose key is `from` or greater, in order.
-    pub fn range_from<Q: Ord + ?Sized>(&self, from: &Q) -> impl Iterator<Item = (&K, &V)> + '_
+    pub(crate) fn range_from<Q: Ord + ?Sized>(&self, from: &Q) -> impl Iterator<Item = (&K, &V)> + '_
     where
         K: Borrow<Q>,
     {
@@ -196,7 +196,7 @@ impl<K: Ord, V> OrderedMap<K, V> {
     ///
     /// Chunks that both share are skipped; values of other chunks are all visited, so `visit` compares them itself if
     /// it matters.
-    pub fn diff<'a>(&'a self, after: &'a Self, mut visit: impl FnMut(&'a K, Option<&'a V>, Option<&'a V>)) {
+    pub(crate) fn diff<'a>(&'a self, after: &'a Self, mut visit: impl FnMut(&'a K, Option<&'a V>, Option<&'a V>)) {
         let [old, new] = unshared(&self.chunks, &after.chunks).map(Vec::into_iter);
         let mut old = old.flat_map(|chunk| chunk.iter()).peekable();
         let mut new = new.flat_map(|chunk| chunk.iter()).peekable();

@@ -31,17 +31,17 @@ impl RemoteLogsImage {
         changed
     }
 
-    pub fn of_topic(&self, topic_id: Uuid) -> Vec<Arc<RemoteLogRecord>> {
+    pub(crate) fn of_topic(&self, topic_id: Uuid) -> Vec<Arc<RemoteLogRecord>> {
         let first = (topic_id, 0);
         let following = self.manifests.range_from(&first).map(|(_, manifest)| manifest);
         following.take_while(|manifest| manifest.topic_id == topic_id).cloned().collect()
     }
 
-    pub fn set(&mut self, manifest: RemoteLogRecord) {
+    pub(crate) fn set(&mut self, manifest: RemoteLogRecord) {
         self.manifests.insert((manifest.topic_id, manifest.partition_id), Arc::new(manifest));
     }
 
-    pub fn on_topic_removed(&mut self, topic_id: Uuid) {
+    pub(crate) fn on_topic_removed(&mut self, topic_id: Uuid) {
         for RemoteLogRecord { partition_id, .. } in self.of_topic(topic_id).iter().map(Arc::as_ref) {
             self.set(RemoteLogRecord {
                 topic_id,
@@ -52,7 +52,7 @@ impl RemoteLogsImage {
         }
     }
 
-    pub fn remove(&mut self, topic_id: Uuid) {
+    pub(crate) fn remove(&mut self, topic_id: Uuid) {
         for manifest in self.of_topic(topic_id) {
             self.manifests.remove(&(topic_id, manifest.partition_id));
         }

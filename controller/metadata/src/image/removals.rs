@@ -9,16 +9,16 @@ const MAX_REMOVALS: usize = 50_000;
 
 /// What a committed record removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Removal {
-    pub topic_id: Uuid,
+pub(crate) struct Removal {
+    pub(crate) topic_id: Uuid,
     /// Partition and broker of the removed replica; `None` if the whole topic was deleted.
-    pub replica: Option<(i32, i32)>,
+    pub(crate) replica: Option<(i32, i32)>,
     /// The partition epoch that the removal began; it tells repeated removals of one replica apart. -1 for a topic.
-    pub partition_epoch: i32,
+    pub(crate) partition_epoch: i32,
 }
 
 impl Removal {
-    pub fn topic(topic_id: Uuid) -> Self {
+    pub(crate) fn topic(topic_id: Uuid) -> Self {
         Self { topic_id, replica: None, partition_epoch: -1 }
     }
 }
@@ -59,11 +59,11 @@ impl RemovalHistory {
     }
 
     /// All removals, oldest first.
-    pub fn iter(&self) -> impl Iterator<Item = &Removal> + '_ {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Removal> + '_ {
         self.by_age.values()
     }
 
-    pub fn add(&mut self, removal: Removal) {
+    pub(crate) fn add(&mut self, removal: Removal) {
         if self.entries.insert(removal, ()).is_some() {
             return;
         }

@@ -123,10 +123,10 @@ pub struct TopicsImage {
     by_folded: OrderedMap<ByteString, ByteString>,
     partitions: usize,
     hidden_topics: usize,
-    pub deletions: DeletionsImage,
+    pub(crate) deletions: DeletionsImage,
     removals: RemovalHistory,
-    pub mirrors: MirrorsImage,
-    pub remote_logs: RemoteLogsImage,
+    pub(crate) mirrors: MirrorsImage,
+    pub(crate) remote_logs: RemoteLogsImage,
 }
 
 impl TopicsImage {
@@ -205,16 +205,16 @@ impl TopicsImage {
         &self.remote_logs
     }
 
-    pub fn add_removal(&mut self, removal: Removal) {
+    pub(crate) fn add_removal(&mut self, removal: Removal) {
         self.removals.add(removal);
     }
 
-    pub fn ids(&self) -> &OrderedMap<Uuid, Arc<TopicImage>> {
+    pub(crate) fn ids(&self) -> &OrderedMap<Uuid, Arc<TopicImage>> {
         &self.by_id
     }
 
     /// Returns another topic whose name collides with `name` in metrics.
-    pub fn colliding(&self, name: &str) -> Option<&ByteString> {
+    pub(crate) fn colliding(&self, name: &str) -> Option<&ByteString> {
         self.by_folded.get(&*topic_name::fold(name)?).filter(|other| &***other != name)
     }
 
@@ -232,7 +232,7 @@ impl TopicsImage {
     }
 
     /// Removes a topic.
-    pub fn remove(&mut self, id: &Uuid) -> Option<Arc<TopicImage>> {
+    pub(crate) fn remove(&mut self, id: &Uuid) -> Option<Arc<TopicImage>> {
         let topic = self.by_id.remove(id)?;
         self.by_name.remove(&*topic.name);
         if let Some(folded) = topic_name::fold(&topic.name) {
@@ -250,7 +250,7 @@ impl TopicsImage {
     }
 
     /// Appends a partition to a topic.
-    pub fn push_partition(&mut self, id: &Uuid, partition: PartitionImage) {
+    pub(crate) fn push_partition(&mut self, id: &Uuid, partition: PartitionImage) {
         if let Some(topic) = self.by_id.get_mut(id) {
             Arc::make_mut(topic).partitions.push(Arc::new(partition));
             self.partitions += usize::from(!topic.is_deleted());
@@ -258,7 +258,7 @@ impl TopicsImage {
     }
 
     /// Returns a mutable reference to a partition.
-    pub fn partition_mut(&mut self, id: &Uuid, partition: usize) -> Option<&mut PartitionImage> {
+    pub(crate) fn partition_mut(&mut self, id: &Uuid, partition: usize) -> Option<&mut PartitionImage> {
         let topic = Arc::make_mut(self.by_id.get_mut(id)?);
         topic.partitions.get_mut(partition).map(Arc::make_mut)
     }

@@ -23,7 +23,7 @@ pub struct ConfigRecord {
 }
 
 impl ConfigRecord {
-    pub fn is_annotation(&self) -> bool {
+    pub(crate) fn is_annotation(&self) -> bool {
         self.resource_type == ANNOTATION_TYPE
     }
 }

@@ -64,11 +64,6 @@ impl LogReader {
         self.shared.writes.oldest()
     }
 
-    /// The bytes of the log.
-    pub(crate) fn size(&self) -> u64 {
-        self.shared.size.load(Ordering::Relaxed)
-    }
-
     async fn read(&self, from: i64, upper: i64) -> io::Result<Vec<Entry>> {
         self.load(from, upper).await.map_err(|error| {
             let mut failed = self.shared.failed_read.lock();

@@ -27,7 +27,6 @@ const ALLOW: i8 = 3;
 
 /// An ACL operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[expect(missing_docs, reason = "the names and codes are Kafka's")]
 pub enum Operation {
     All = 2,
     Read,

@@ -33,7 +33,11 @@ impl ClientSecurity {
     ///
     /// # Errors
     /// `PermissionDenied` if either side rejects the other, or the channel's error.
-    pub async fn authenticate(&self, channel: &mut impl RequestChannel, host: &str) -> io::Result<Option<Duration>> {
+    pub(crate) async fn authenticate(
+        &self,
+        channel: &mut impl RequestChannel,
+        host: &str,
+    ) -> io::Result<Option<Duration>> {
         let Some(credentials) = &self.sasl else { return Ok(None) };
         Box::pin(credentials.prepare(Some(host))).await.map_err(to_io_error)?;
         select_mechanism(channel, credentials.mechanism()).await?;

@@ -75,13 +75,8 @@ impl ClientCredentials {
     }
 
     /// Returns the mechanism name for SaslHandshake.
-    pub fn mechanism(&self) -> &str {
+    pub(crate) fn mechanism(&self) -> &str {
         &self.mechanism
-    }
-
-    /// Whether [`ClientExchange::step`] may wait for an identity provider or a KDC.
-    pub fn may_block(&self) -> bool {
-        matches!(self.secret, Secret::Bearer(_) | Secret::Kerberos(_))
     }
 
     /// Waits until there is a valid token, or a ticket for `host`, so that no step holds a thread for that.

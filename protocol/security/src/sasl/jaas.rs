@@ -134,7 +134,7 @@ pub fn read_section(location: &str, names: &[&str]) -> Result<Vec<LoginModule>, 
 }
 
 /// Returns the value of the last `-Dname=value` in Java command-line options.
-pub fn java_property<'a>(options: &'a str, name: &str) -> Option<&'a str> {
+pub(crate) fn java_property<'a>(options: &'a str, name: &str) -> Option<&'a str> {
     let value =
         |word: &'a str| word.trim_matches(['"', '\'']).strip_prefix("-D")?.strip_prefix(name)?.strip_prefix('=');
     options.split_whitespace().rev().find_map(value).map(|value| value.trim_matches(['"', '\'']))

@@ -11,24 +11,17 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::TLS12;
 use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
 
-use super::distinguished_name::{self, has_dns_name};
-use super::expiries::Expiries;
+use super::distinguished_name::has_dns_name;
 use super::inputs::{Inputs, Reloadable};
 use super::store::Certificates;
 use super::trust::{Trust, is_unconstrained, parse};
 use super::trust_settings::Peers;
-use super::{Expiry, TlsError, protocols, store};
+use super::{TlsError, protocols, store};
 use crate::Properties;
 
 /// The TLS settings of outgoing connections. Without a trust store, the system's CAs are trusted.
 #[derive(Debug)]
-pub struct ClientTls(Reloadable<Context>);
-
-struct Context {
-    config: Arc<ClientConfig>,
-    expiries: Expiries,
-    subject: Option<String>,
-}
+pub struct ClientTls(Reloadable<ClientConfig>);
 
 impl ClientTls {
     /// Reads the `ssl.*` settings and the files they name. Blocks.
@@ -41,7 +34,7 @@ impl ClientTls {
 
     /// Returns the configuration for the next connection.
     pub fn config(&self) -> Arc<ClientConfig> {
-        self.0.current().config.clone()
+        self.0.current()
     }
 
     /// Reads the files again and returns whether they changed. Blocks.
@@ -50,24 +43,6 @@ impl ClientTls {
     /// Fails for as long as the files are unusable. The last valid configuration stays in use.
     pub fn reload(&self) -> Result<bool, TlsError> {
         self.0.reload(None)
-    }
-
-    /// Like [`Self::reload`], with settings that may have changed.
-    ///
-    /// # Errors
-    /// See [`Self::reload`].
-    pub fn update(&self, properties: &Properties) -> Result<bool, TlsError> {
-        self.0.reload(Some(properties))
-    }
-
-    /// Returns when the certificates in use expire.
-    pub fn expiry(&self) -> Expiry {
-        self.0.current().expiries.at(UnixTime::now())
-    }
-
-    /// Returns the distinguished name of this side's certificate.
-    pub fn subject(&self) -> Option<String> {
-        self.0.current().subject.clone()
     }
 }
 
@@ -90,12 +65,9 @@ pub fn https_config(properties: &Properties, trusted: Certificates) -> Result<Cl
     configure(&inputs, store::identity(&inputs)?, |provider| Trust::with_any_issuer(trusted, provider))
 }
 
-fn build(inputs: &Inputs) -> Result<Context, TlsError> {
+fn build(inputs: &Inputs) -> Result<ClientConfig, TlsError> {
     let identity = store::identity(inputs)?;
     let trusted = store::trusted(inputs, Peers::Servers)?;
-    let chain = identity.as_ref().map_or(&[][..], |identity| &identity.cert);
-    let subject = chain.first().and_then(|der| distinguished_name::subject(der));
-    let expiries = Expiries::new(chain, trusted.as_deref().unwrap_or_default());
     let reason = match trusted {
         Some(_) => "has no certificate that is trusted for servers; see `openssl x509 -addtrust serverAuth`",
         None => "must be set, because the system has no CA certificates",
@@ -104,8 +76,7 @@ fn build(inputs: &Inputs) -> Result<Context, TlsError> {
     if trusted.is_empty() && checks(inputs)? != Checks::Nothing {
         return Err(TlsError::new("ssl.truststore.location", reason));
     }
-    let config = configure(inputs, identity, |provider| Trust::new(trusted, provider))?;
-    Ok(Context { config: Arc::new(config), expiries, subject })
+    configure(inputs, identity, |provider| Trust::new(trusted, provider))
 }
 
 fn configure(

@@ -56,7 +56,8 @@ impl ServerTls {
     ///
     /// # Errors
     /// Fails for as long as the files are unusable. The last valid configuration stays in use.
-    pub fn reload(&self) -> Result<bool, TlsError> {
+    #[cfg(test)]
+    pub(crate) fn reload(&self) -> Result<bool, TlsError> {
         self.0.reload(None)
     }
 

@@ -41,11 +41,11 @@ pub(super) type Progress<'a> = &'a (dyn Fn(f64) + Sync);
 #[derive(Clone, Debug)]
 pub struct BlockWrite {
     /// The segment, opened for direct writes.
-    pub file: Arc<dyn DirectFile>,
+    pub(crate) file: Arc<dyn DirectFile>,
     /// File position of the first block.
-    pub position: u64,
+    pub(crate) position: u64,
     /// The data to write.
-    pub chunks: Vec<Bytes>,
+    pub(crate) chunks: Vec<Bytes>,
 }
 
 impl BlockWrite {

@@ -29,7 +29,7 @@ pub struct Replayed {
     /// Bytes that were missing from segments and were rewritten.
     pub bytes: u64,
     /// Segment files that the frames referenced.
-    pub files: usize,
+    pub(crate) files: usize,
 }
 
 /// A segment file, by log name and base offset.

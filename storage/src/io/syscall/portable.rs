@@ -33,4 +33,4 @@ pub(in crate::io) fn write_back(_file: BorrowedFd<'_>, _offset: u64, _len: u64) 
 }
 
 /// Does nothing: only Linux has transparent huge pages.
-pub fn give_huge_pages_on_request() {}
+pub(crate) fn give_huge_pages_on_request() {}

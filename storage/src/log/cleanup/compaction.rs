@@ -164,7 +164,7 @@ impl Log {
     /// Like [`Self::compact`], for a topic with this `max.message.bytes`. A batch that the cleaner cannot process
     /// within its [`memory_limit`] makes the log uncleanable. With `keeps_tombstones`, no tombstone or transaction
     /// marker expires.
-    pub fn compact_within(
+    pub(crate) fn compact_within(
         &self,
         options: CompactOptions<'_>,
         max_message_bytes: usize,

@@ -17,11 +17,11 @@ use crate::segment::relative;
 /// The options of [`Log::thin`].
 pub struct Thinning<'a> {
     /// Whether a record stays. Transaction markers always do.
-    pub keeps: &'a dyn Fn(&RecordView) -> bool,
+    pub(crate) keeps: &'a dyn Fn(&RecordView) -> bool,
     /// Wall-clock time in milliseconds.
-    pub now_ms: i64,
+    pub(crate) now_ms: i64,
     /// Nothing at or above it is removed.
-    pub high_watermark: i64,
+    pub(crate) high_watermark: i64,
     /// The topic's `max.message.bytes`, which bounds the memory for a record.
     pub max_message_bytes: usize,
     /// Ends the run early, and leaves the log as it was.

@@ -37,7 +37,7 @@ struct CheckpointPlan {
 impl Log {
     /// Returns the time of the last [`Self::checkpoint`] if another is due: after 16 MiB of writes, or after a minute
     /// with any append.
-    pub fn checkpoint_due(&self, now_ms: i64) -> Option<i64> {
+    pub(crate) fn checkpoint_due(&self, now_ms: i64) -> Option<i64> {
         let state = self.state.lock();
         let waited = now_ms.saturating_sub(state.last_checkpoint_ms);
         let interval = i64::try_from(CHECKPOINT_INTERVAL.as_millis()).unwrap_or(i64::MAX);
@@ -48,7 +48,8 @@ impl Log {
     }
 
     /// Returns the bytes appended since the last checkpoint, which crash recovery would have to scan.
-    pub fn uncheckpointed_bytes(&self) -> u64 {
+    #[cfg(test)]
+    pub(crate) fn uncheckpointed_bytes(&self) -> u64 {
         self.state.lock().uncheckpointed_bytes
     }
 

@@ -39,7 +39,7 @@ pub struct Loss {
 impl Loss {
     /// Merges two losses, keeping the higher offset.
     #[must_use]
-    pub fn and(self, other: Loss) -> Loss {
+    pub(crate) fn and(self, other: Loss) -> Loss {
         Loss { until: self.until.max(other.until) }
     }
 

@@ -35,7 +35,7 @@ pub struct AppliedMetadata {
 
 impl AppliedMetadata {
     /// Creates a handle that tracks `images`.
-    pub fn new(images: watch::Receiver<Arc<MetadataImage>>) -> Self {
+    pub(crate) fn new(images: watch::Receiver<Arc<MetadataImage>>) -> Self {
         Self { images, disk_work: watch::channel(None).1, pauses: Pauses::default(), vain_waits: Arc::default() }
     }
 

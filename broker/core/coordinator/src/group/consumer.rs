@@ -42,7 +42,7 @@ use subscription::CachedTopics;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ConsumerGroup {
     /// The group epoch, bumped by every change that requires a new assignment.
-    pub epoch: i32,
+    pub(crate) epoch: i32,
     /// When the group epoch was last written. In an empty group, that is when the last member left.
     pub(super) epoch_ms: i64,
     /// Hash of the subscribed topics' metadata at that epoch.
@@ -138,7 +138,7 @@ impl ConsumerGroup {
     }
 
     /// Returns only the durable state, for comparison with a replay of the log.
-    pub fn durable(&self) -> Self {
+    pub(crate) fn durable(&self) -> Self {
         Self { cached_topics: None, pending_classic: BTreeSet::new(), ..self.clone() }
     }
 
@@ -159,7 +159,7 @@ impl ConsumerGroup {
         }
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.members.is_empty()
     }
 

@@ -80,14 +80,14 @@ impl Written {
 /// The static member and group leader before a replacement, kept for rollback.
 #[derive(Debug, Clone)]
 pub struct Replaced {
-    pub member: Member,
-    pub leader: Option<ByteString>,
+    pub(crate) member: Member,
+    pub(crate) leader: Option<ByteString>,
 }
 
 /// The context of the event being handled: its time, the group limits and the effects so far.
-pub struct EventContext<'a> {
-    pub rules: &'a GroupRules,
-    pub now: Now,
+pub(crate) struct EventContext<'a> {
+    pub(crate) rules: &'a GroupRules,
+    pub(crate) now: Now,
     pub(super) effects: GroupEffects,
     pub(super) counts: Counts,
 }
@@ -118,7 +118,7 @@ pub(super) struct Counts {
 }
 
 impl<'a> EventContext<'a> {
-    pub fn new(rules: &'a GroupRules, now: Now) -> Self {
+    pub(crate) fn new(rules: &'a GroupRules, now: Now) -> Self {
         Self { rules, now, effects: GroupEffects::default(), counts: Counts::default() }
     }
 
@@ -149,7 +149,7 @@ impl<'a> EventContext<'a> {
         self.reply(call, GroupResponse::Sync(Err(error)));
     }
 
-    pub fn write(&mut self, record: GroupRecord) {
+    pub(crate) fn write(&mut self, record: GroupRecord) {
         self.effects.records.push(record);
     }
 

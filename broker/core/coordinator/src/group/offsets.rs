@@ -13,8 +13,8 @@ use crate::runtime::machine::Position;
 
 /// A committed offset and the log offset of its record.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Committed {
-    pub value: StoredOffset,
+pub(crate) struct Committed {
+    pub(crate) value: StoredOffset,
     record_offset: i64,
 }
 
@@ -84,7 +84,7 @@ impl OffsetStore {
         self.groups.get(group).map(|offsets| &offsets.topics)
     }
 
-    pub fn get(&self, group: &str, topic: &str, partition: i32) -> Option<&Committed> {
+    pub(crate) fn get(&self, group: &str, topic: &str, partition: i32) -> Option<&Committed> {
         self.groups.get(group)?.get(topic, partition)
     }
 

@@ -37,42 +37,42 @@ const GROUP_VALUE: i16 = 3;
 
 /// A member as stored in the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct StoredMember {
-    pub id: ByteString,
-    pub instance: Option<ByteString>,
-    pub client_id: ByteString,
-    pub client_host: ByteString,
-    pub rebalance_timeout_ms: i32,
-    pub session_timeout_ms: i32,
+pub(crate) struct StoredMember {
+    pub(crate) id: ByteString,
+    pub(crate) instance: Option<ByteString>,
+    pub(crate) client_id: ByteString,
+    pub(crate) client_host: ByteString,
+    pub(crate) rebalance_timeout_ms: i32,
+    pub(crate) session_timeout_ms: i32,
     /// The member's metadata for the group's selected protocol.
     pub(crate) subscription: Bytes,
-    pub assignment: Bytes,
+    pub(crate) assignment: Bytes,
 }
 
 /// A group generation as stored in the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoredGroup {
-    pub protocol_type: Option<ByteString>,
-    pub generation: i32,
-    pub protocol: Option<ByteString>,
-    pub leader: Option<ByteString>,
+    pub(crate) protocol_type: Option<ByteString>,
+    pub(crate) generation: i32,
+    pub(crate) protocol: Option<ByteString>,
+    pub(crate) leader: Option<ByteString>,
     /// Wall-clock time at which the group entered the stored state.
     pub(crate) since_ms: Option<i64>,
-    pub members: Vec<StoredMember>,
+    pub(crate) members: Vec<StoredMember>,
 }
 
 /// A committed offset as stored in the log.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct StoredOffset {
-    pub offset: i64,
+    pub(crate) offset: i64,
     /// -1 if unknown.
-    pub leader_epoch: i32,
-    pub metadata: ByteString,
+    pub(crate) leader_epoch: i32,
+    pub(crate) metadata: ByteString,
     pub(crate) commit_ms: i64,
     /// Expiry time requested by the client, if any. It overrides the group's retention.
     pub(crate) expire_ms: Option<i64>,
     /// All zeros if unknown.
-    pub topic_id: Uuid,
+    pub(crate) topic_id: Uuid,
 }
 
 /// A group coordinator record. A `None` value is a tombstone.
@@ -118,7 +118,7 @@ impl GroupRecord {
     }
 
     /// Decodes a log record into owned data. Returns `None` for unknown record types.
-    pub fn decode(key: &Bytes, value: Option<&Bytes>) -> Result<Option<Self>, RecordError> {
+    pub(crate) fn decode(key: &Bytes, value: Option<&Bytes>) -> Result<Option<Self>, RecordError> {
         let (version, body) = split_version(key.clone()).map_err(decode_error("key"))?;
         match version {
             0 | OFFSET_KEY => {

@@ -66,7 +66,7 @@ impl Assignor {
     }
 
     /// Returns the assignor's name.
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Uniform => "uniform",
             Self::Range => "range",

@@ -48,15 +48,15 @@ pub type Durable = (
 /// The groups of one partition. The offsets, the set of groups and each group's `stored` record are durable. Other
 /// classic group state is volatile and is rebuilt from `stored` on load.
 pub struct GroupShard {
-    pub rules: Arc<GroupRules>,
+    pub(crate) rules: Arc<GroupRules>,
     metrics: Arc<GroupMetrics>,
     /// Classic groups. A group id appears in the map of only one group type.
-    pub groups: BTreeMap<ByteString, Group>,
-    pub consumers: BTreeMap<ByteString, ConsumerGroup>,
-    pub shares: BTreeMap<ByteString, ShareGroup>,
+    pub(crate) groups: BTreeMap<ByteString, Group>,
+    pub(crate) consumers: BTreeMap<ByteString, ConsumerGroup>,
+    pub(crate) shares: BTreeMap<ByteString, ShareGroup>,
     pub(super) streams: BTreeMap<ByteString, StreamsGroup>,
     pub(super) streams_volatile: VolatileStates,
-    pub offsets: OffsetStore,
+    pub(crate) offsets: OffsetStore,
     pub(super) uncommitted: UncommittedOffsets,
     /// The newest metadata image attached to any request so far.
     pub(super) metadata: Arc<MetadataImage>,
@@ -109,7 +109,7 @@ impl GroupShard {
     }
 
     /// Returns only the durable state, for comparison with a replay of the log.
-    pub fn durable(&self) -> Durable {
+    pub(crate) fn durable(&self) -> Durable {
         let groups = self.groups.iter().map(|(id, group)| (id.clone(), group.stored.clone())).collect();
         let consumers = self.consumers.iter().map(|(id, group)| (id.clone(), group.durable())).collect();
         let shares = self.shares.iter().map(|(id, group)| (id.clone(), group.durable())).collect();

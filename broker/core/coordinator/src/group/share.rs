@@ -77,7 +77,7 @@ impl ShareGroup {
     }
 
     /// Returns only the durable state, for comparison with a replay of the log.
-    pub fn durable(&self) -> Self {
+    pub(crate) fn durable(&self) -> Self {
         Self { cached_partitions: None, cached_target: Target::default(), ..self.clone() }
     }
 
@@ -86,7 +86,7 @@ impl ShareGroup {
         self.cached_target = Target::default();
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.members.is_empty()
     }
 

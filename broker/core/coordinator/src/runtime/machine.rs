@@ -54,9 +54,9 @@ pub struct EncodedRecord {
 #[error("{what}: {why}")]
 pub struct RecordError {
     /// The part of the record that failed.
-    pub what: &'static str,
+    pub(crate) what: &'static str,
     /// The underlying error.
-    pub why: String,
+    pub(crate) why: String,
 }
 
 /// When a response may be sent.
@@ -89,9 +89,9 @@ pub struct Effects<M: StateMachine + ?Sized> {
     /// Whether the records may be split across batches if one would be too large.
     pub(crate) divisible: bool,
     /// Writes the records in this producer's transaction, so they take effect when it commits.
-    pub transaction: Option<TxnWriter>,
+    pub(crate) transaction: Option<TxnWriter>,
     /// Handed to [`StateMachine::on_written`] when the records are committed or known to have failed.
-    pub written: Option<M::Written>,
+    pub(crate) written: Option<M::Written>,
     /// Responses to calls. Those that depend on the write become errors if the append fails.
     pub replies: Vec<(CallId, M::Response, Release)>,
     /// Timer updates.

@@ -40,7 +40,7 @@ pub enum CallError {
 
 /// Classifies a [`CallError`] by what the caller should do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum CallErrorKind {
+pub(crate) enum CallErrorKind {
     /// Find the new coordinator.
     NotCoordinator,
     /// Retry shortly.
@@ -53,7 +53,7 @@ pub enum CallErrorKind {
 
 impl CallError {
     /// Classifies the error; see [`CallErrorKind`].
-    pub fn kind(self) -> CallErrorKind {
+    pub(crate) fn kind(self) -> CallErrorKind {
         match self {
             Self::NotCoordinator | Self::Write(WriteError::NotLeader | WriteError::Storage) => {
                 CallErrorKind::NotCoordinator

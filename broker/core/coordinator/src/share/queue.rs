@@ -43,7 +43,7 @@ impl QueueState {
     }
 
     /// Returns the records of a write. A write that changes nothing has none, and only checks for fencing.
-    pub fn write(
+    pub(crate) fn write(
         &self,
         before: &ShareState,
         leader_epoch: i32,

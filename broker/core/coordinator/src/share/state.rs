@@ -44,7 +44,7 @@ pub enum DeliveryState {
 
 impl DeliveryState {
     /// Parses Kafka's code. Returns `None` for states that are never persisted.
-    pub fn from_id(id: i8) -> Option<Self> {
+    pub(crate) fn from_id(id: i8) -> Option<Self> {
         [Self::Available, Self::Acknowledged, Self::Archived].into_iter().find(|state| *state as i8 == id)
     }
 }
@@ -144,7 +144,7 @@ impl ShareState {
     ///
     /// # Errors
     /// Fails if the leader epoch or state epoch is stale, or the result has too many state batches.
-    pub fn write(&self, change: &StateChange, now_ms: i64) -> Result<Self, ShareStateError> {
+    pub(crate) fn write(&self, change: &StateChange, now_ms: i64) -> Result<Self, ShareStateError> {
         self.progress.check_leader(change.leader_epoch)?;
         if change.state_epoch >= 0 && change.state_epoch < self.progress.state_epoch {
             return Err(ShareStateError::FencedState);

@@ -22,7 +22,7 @@ const EPOCH_BUMP_TXN_VERSION: i16 = 2;
 /// The state of a transactional id. A `None` value is a tombstone.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TxnRecord {
-    pub id: ByteString,
+    pub(crate) id: ByteString,
     pub(super) txn: Option<Box<Txn>>,
 }
 

@@ -130,7 +130,7 @@ pub struct EndRequest {
 
 impl Txn {
     /// Creates the state for a new transactional id.
-    pub fn new(producer_id: i64, timeout_ms: i32, now_ms: i64) -> Self {
+    pub(crate) fn new(producer_id: i64, timeout_ms: i32, now_ms: i64) -> Self {
         Self {
             producer: ProducerEpoch { id: producer_id, epoch: 0 },
             previous_id: NO_PRODUCER_ID,

@@ -22,7 +22,8 @@ use goatq_runtime::resources::{Holder, Lease};
 
 use super::planner::Isolation;
 
-pub use cache::{SessionCache, SessionConfig, SessionStats};
+pub(crate) use cache::SessionCache;
+pub use cache::{SessionConfig, SessionStats};
 
 /// The session id that means "no session".
 pub const NO_SESSION: i32 = 0;
@@ -117,7 +118,7 @@ pub enum SessionError {
 }
 
 /// Watches the quiet partitions of a session.
-pub trait Watches: Default {
+pub(crate) trait Watches: Default {
     /// Returns the session indexes of the partitions that need another read, and stops watching them. May include
     /// indexes that have left the session.
     fn take_woken(&mut self) -> Vec<u64>;

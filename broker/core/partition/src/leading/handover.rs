@@ -163,11 +163,11 @@ impl Drop for Handover {
 
 /// The last record of a leader that is handing over. It should be committed before the new leader takes over.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct LastAppend {
+pub(crate) struct LastAppend {
     /// Offset of the last record.
-    pub offset: i64,
+    pub(crate) offset: i64,
     /// The epoch that is about to end.
-    pub leader_epoch: i32,
+    pub(crate) leader_epoch: i32,
 }
 
 impl Partition {
@@ -202,7 +202,7 @@ impl Partition {
     }
 
     /// Waits until the leader epoch ends for any reason. Cancel-safe.
-    pub async fn until_handed_over(&self, leader_epoch: i32) {
+    pub(crate) async fn until_handed_over(&self, leader_epoch: i32) {
         // This offset is never reached, so only the end of the epoch completes the wait.
         let _ = self.wait_committed(i64::MAX, leader_epoch).await;
     }

@@ -13,7 +13,7 @@ use super::{RemoteLog, Result};
 
 impl RemoteLog {
     /// Returns the first record whose timestamp is at or after `timestamp`.
-    pub async fn offset_for_timestamp(&self, timestamp: i64, limits: Limits) -> Result<Option<TimestampOffset>> {
+    pub(crate) async fn offset_for_timestamp(&self, timestamp: i64, limits: Limits) -> Result<Option<TimestampOffset>> {
         let mut next = self.manifest.start_offset;
         let mut found = None;
         while found.is_none()
@@ -32,7 +32,7 @@ impl RemoteLog {
     }
 
     /// Returns the first record with the maximum timestamp, if that is at least `at_least`.
-    pub async fn max_timestamp_offset(&self, at_least: i64, limits: Limits) -> Result<Option<TimestampOffset>> {
+    pub(crate) async fn max_timestamp_offset(&self, at_least: i64, limits: Limits) -> Result<Option<TimestampOffset>> {
         // An entry's maximum may belong to a deleted record, so it is only an upper bound.
         let rank = |entry: &RemoteEntry| (entry.max_timestamp, Reverse(entry.base_offset));
         let mut best = (at_least, Reverse(i64::MAX));

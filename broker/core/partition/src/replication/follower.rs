@@ -57,13 +57,13 @@ pub struct FetchPosition {
 
 /// The offset range and epoch of one fetched batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct BatchSpan {
+pub(crate) struct BatchSpan {
     /// Returns the offset of the first record.
-    pub base_offset: i64,
+    pub(crate) base_offset: i64,
     /// Offset after its last record.
-    pub next_offset: i64,
+    pub(crate) next_offset: i64,
     /// Leader epoch it was appended under.
-    pub epoch: i32,
+    pub(crate) epoch: i32,
 }
 
 /// A fetch response with an error or a diverging epoch instead of records.
@@ -90,7 +90,7 @@ pub enum FetchRejection {
 /// The action that the caller must apply to the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[must_use = "the step must be applied to the log"]
-pub enum Step {
+pub(crate) enum Step {
     /// Do nothing: the response is stale, or the fetch will be retried after a backoff.
     Nothing,
     /// Append this (possibly empty) range of the fetched batches, then call [`Follower::on_appended`].
@@ -113,7 +113,7 @@ pub enum Step {
 
 /// Why a partition must halt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, thiserror::Error)]
-pub enum Halt {
+pub(crate) enum Halt {
     /// The leader lacks records that were committed.
     #[error("the leader's log ends at {offset}, but everything below {high_watermark} was committed")]
     BelowHighWatermark {
@@ -130,11 +130,11 @@ pub struct WouldBlock;
 
 /// The offset changes after an append.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Progress {
+pub(crate) struct Progress {
     /// The new high watermark, if it moved.
-    pub high_watermark: Option<i64>,
+    pub(crate) high_watermark: Option<i64>,
     /// The new log start offset, if it moved.
-    pub log_start: Option<i64>,
+    pub(crate) log_start: Option<i64>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -149,7 +149,7 @@ enum Phase {
 
 /// The state of one follower in one leader epoch.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub struct Follower {
+pub(crate) struct Follower {
     leader_epoch: i32,
     unclean_epoch: i32,
     high_watermark: i64,
@@ -162,7 +162,7 @@ pub struct Follower {
 impl Follower {
     /// Creates a follower for a leader epoch. `high_watermark` is this node's last known value; `max_backoff` is
     /// `replica.fetch.backoff.ms`.
-    pub fn new(leader_epoch: i32, high_watermark: i64, max_backoff: Duration) -> Self {
+    pub(crate) fn new(leader_epoch: i32, high_watermark: i64, max_backoff: Duration) -> Self {
         let syncs = SyncWatch::default();
         Self {
             leader_epoch,
@@ -177,18 +177,19 @@ impl Follower {
 
     /// Sets the epoch of the latest unclean leader election, or -1 if there was none.
     #[must_use]
-    pub fn after_unclean(mut self, unclean_epoch: i32) -> Self {
+    pub(crate) fn after_unclean(mut self, unclean_epoch: i32) -> Self {
         self.unclean_epoch = unclean_epoch;
         self
     }
 
     /// Returns the follower's high watermark.
-    pub fn high_watermark(&self) -> i64 {
+    pub(crate) fn high_watermark(&self) -> i64 {
         self.high_watermark
     }
 
     /// Returns the position to fetch, or `None` if the follower must not fetch now or has records that are not durable.
-    pub fn next_fetch(&self, log: &impl ReplicaLog, now: Duration) -> Option<FetchPosition> {
+    #[cfg(test)]
+    pub(crate) fn next_fetch(&self, log: &impl ReplicaLog, now: Duration) -> Option<FetchPosition> {
         self.position(log, now).filter(|position| log.durable_end() >= position.offset)
     }
 
@@ -212,7 +213,7 @@ impl Follower {
     }
 
     /// Returns the end of the current backoff, if any.
-    pub fn paused_until(&self) -> Option<Duration> {
+    pub(crate) fn paused_until(&self) -> Option<Duration> {
         match self.phase {
             Phase::BackingOff(until) => Some(until),
             _ => None,
@@ -220,7 +221,12 @@ impl Follower {
     }
 
     /// Handles batches from the leader, which confirm that the logs agree up to the fetch offset.
-    pub fn on_records(&mut self, requested: &FetchPosition, batches: &[BatchSpan], log: &impl ReplicaLog) -> Step {
+    pub(crate) fn on_records(
+        &mut self,
+        requested: &FetchPosition,
+        batches: &[BatchSpan],
+        log: &impl ReplicaLog,
+    ) -> Step {
         if !self.is_current(requested, log) {
             return Step::Nothing;
         }
@@ -233,7 +239,7 @@ impl Follower {
     }
 
     /// Applies the leader's high watermark and log start offset after the fetched batches have been appended.
-    pub fn on_appended(&mut self, high_watermark: i64, log_start: i64, log: &impl ReplicaLog) -> Progress {
+    pub(crate) fn on_appended(&mut self, high_watermark: i64, log_start: i64, log: &impl ReplicaLog) -> Progress {
         if self.phase == Phase::Fetching {
             self.failures = 0;
         }
@@ -245,7 +251,7 @@ impl Follower {
     }
 
     /// Handles an error or a diverging epoch from the leader.
-    pub fn on_rejection(
+    pub(crate) fn on_rejection(
         &mut self,
         requested: &FetchPosition,
         rejection: FetchRejection,
@@ -276,7 +282,7 @@ impl Follower {
     }
 
     /// Backs off after a local append or truncation failed. The delay doubles until a response has been stored.
-    pub fn on_failure(&mut self, now: Duration) {
+    pub(crate) fn on_failure(&mut self, now: Duration) {
         let _ = self.backoff(now);
     }
 

@@ -48,32 +48,32 @@ pub struct BrokerStatus {
 
 /// The initial state of a leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct LeaderStart {
+pub(crate) struct LeaderStart {
     /// This node.
-    pub node: i32,
+    pub(crate) node: i32,
     /// The leader epoch.
-    pub epoch: i32,
+    pub(crate) epoch: i32,
     /// The log end offset, at which the new epoch starts.
-    pub log_end: i64,
+    pub(crate) log_end: i64,
     /// The end offset of the durable records.
-    pub durable_end: i64,
+    pub(crate) durable_end: i64,
     /// The last known high watermark, which must not exceed the log end offset.
-    pub high_watermark: i64,
+    pub(crate) high_watermark: i64,
     /// `min.insync.replicas`.
-    pub min_insync: usize,
+    pub(crate) min_insync: usize,
     /// `replica.lag.time.max.ms`.
-    pub max_lag: Duration,
+    pub(crate) max_lag: Duration,
 }
 
 /// A partition's replicas and ISR, as decided by the controller.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Replicas<'a> {
+pub(crate) struct Replicas<'a> {
     /// Incremented on every change to the partition.
-    pub partition_epoch: i32,
+    pub(crate) partition_epoch: i32,
     /// All replicas.
-    pub replicas: &'a [i32],
+    pub(crate) replicas: &'a [i32],
     /// The in-sync replicas.
-    pub isr: &'a [i32],
+    pub(crate) isr: &'a [i32],
 }
 
 /// A fetch from a follower.
@@ -103,11 +103,11 @@ pub enum FollowerRefusal {
 /// The effects of an event, which the caller must apply.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[must_use = "the high watermark must be published and the proposal must be sent"]
-pub struct Effects {
+pub(crate) struct Effects {
     /// The new high watermark, if it moved.
-    pub high_watermark: Option<i64>,
+    pub(crate) high_watermark: Option<i64>,
     /// A proposal to send to the controller. Pass the response to [`Leader::on_isr_response`].
-    pub proposal: Option<IsrProposal>,
+    pub(crate) proposal: Option<IsrProposal>,
 }
 
 impl Effects {
@@ -129,7 +129,7 @@ pub struct FollowerState {
 
 /// The state of one leader in one epoch.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub struct Leader {
+pub(crate) struct Leader {
     node: i32,
     epoch: i32,
     epoch_start: i64,
@@ -145,7 +145,7 @@ pub struct Leader {
 
 impl Leader {
     /// Becomes the leader of `replicas`, whose end offsets are unknown until they fetch.
-    pub fn new(start: LeaderStart, replicas: Replicas<'_>, now: Duration) -> (Self, Effects) {
+    pub(crate) fn new(start: LeaderStart, replicas: Replicas<'_>, now: Duration) -> (Self, Effects) {
         let mut leader = Self {
             node: start.node,
             epoch: start.epoch,
@@ -165,37 +165,37 @@ impl Leader {
     }
 
     /// Returns the leader epoch.
-    pub fn epoch(&self) -> i32 {
+    pub(crate) fn epoch(&self) -> i32 {
         self.epoch
     }
 
     /// Returns the start offset of this epoch: the log end offset when this node became leader.
-    pub fn epoch_start(&self) -> i64 {
+    pub(crate) fn epoch_start(&self) -> i64 {
         self.epoch_start
     }
 
     /// Returns the high watermark.
-    pub fn high_watermark(&self) -> i64 {
+    pub(crate) fn high_watermark(&self) -> i64 {
         self.high_watermark
     }
 
     /// Returns whether the partition has no followers.
-    pub fn is_alone(&self) -> bool {
+    pub(crate) fn is_alone(&self) -> bool {
         self.followers.is_empty()
     }
 
     /// Returns the size of the committed ISR, including the leader.
-    pub fn in_sync(&self) -> usize {
+    pub(crate) fn in_sync(&self) -> usize {
         self.isr.committed().len()
     }
 
     /// Returns the committed ISR.
-    pub fn isr(&self) -> &[i32] {
+    pub(crate) fn isr(&self) -> &[i32] {
         self.isr.committed()
     }
 
     /// Returns the in-sync followers that have all records below `offset`.
-    pub fn followers_with(&self, offset: i64) -> impl Iterator<Item = FollowerState> + '_ {
+    pub(crate) fn followers_with(&self, offset: i64) -> impl Iterator<Item = FollowerState> + '_ {
         let in_sync = self.followers.iter().filter(|(id, _)| self.isr().contains(id));
         in_sync.filter_map(move |(id, follower)| {
             let end = follower.received.filter(|end| *end >= offset)?;
@@ -214,31 +214,31 @@ impl Leader {
     }
 
     /// Returns the log start offset that a follower last reported.
-    pub fn log_start_of(&self, node: i32) -> Option<i64> {
+    pub(crate) fn log_start_of(&self, node: i32) -> Option<i64> {
         self.followers.get(&node).map(|follower| follower.log_start)
     }
 
     /// Returns the minimum of the leader's `log_start` and the log start offsets of followers on live brokers
     /// (KIP-107).
-    pub fn low_watermark(&self, log_start: i64, is_alive: impl Fn(i32) -> bool) -> i64 {
+    pub(crate) fn low_watermark(&self, log_start: i64, is_alive: impl Fn(i32) -> bool) -> i64 {
         let others = self.followers.iter().filter(|(id, _)| is_alive(**id));
         others.map(|(_, follower)| follower.log_start).fold(log_start, i64::min)
     }
 
     /// Returns the ISR size that `acks=all` requires: `min.insync.replicas`, capped at the replica count so that a
     /// topic with fewer replicas stays writable.
-    pub fn needed_in_sync(&self) -> usize {
+    pub(crate) fn needed_in_sync(&self) -> usize {
         self.min_insync.min(1 + self.followers.len())
     }
 
     /// Returns whether even the maximal ISR is below the required size, that is, it has shrunk since the append.
-    pub fn has_too_few(&self) -> bool {
+    pub(crate) fn has_too_few(&self) -> bool {
         self.isr.maximal_len() < self.needed_in_sync()
     }
 
     /// Returns the latest epoch not above `epoch`, with its end offset. The leader's own epoch starts at its election,
     /// even before its first record. Returns `None` for an unknown epoch.
-    pub fn end_of_epoch(&self, epoch: i32, log: &impl ReplicaLog) -> Option<(i32, i64)> {
+    pub(crate) fn end_of_epoch(&self, epoch: i32, log: &impl ReplicaLog) -> Option<(i32, i64)> {
         if epoch == self.epoch {
             return Some((epoch, log.end()));
         }
@@ -253,7 +253,7 @@ impl Leader {
     }
 
     /// Applies a replica or ISR change within the same leader epoch. Ignores stale partition epochs.
-    pub fn on_replicas(&mut self, replicas: Replicas<'_>, now: Duration) -> Effects {
+    pub(crate) fn on_replicas(&mut self, replicas: Replicas<'_>, now: Duration) -> Effects {
         if self.isr.on_committed(replicas.partition_epoch, replicas.isr) {
             self.set_followers(replicas, now);
         }
@@ -277,13 +277,13 @@ impl Leader {
     }
 
     /// Applies a change of `min.insync.replicas`.
-    pub fn on_min_insync(&mut self, min_insync: usize) -> Effects {
+    pub(crate) fn on_min_insync(&mut self, min_insync: usize) -> Effects {
         self.min_insync = min_insync;
         Effects::moved(self.advance())
     }
 
     /// Records the leader's durable end offset. Returns the high watermark if it advanced.
-    pub fn on_durable(&mut self, durable_end: i64) -> Option<i64> {
+    pub(crate) fn on_durable(&mut self, durable_end: i64) -> Option<i64> {
         self.durable_end = self.durable_end.max(durable_end);
         self.advance()
     }
@@ -293,7 +293,8 @@ impl Leader {
     ///
     /// # Errors
     /// See [`FollowerRefusal`]. The state is unchanged on error.
-    pub fn on_fetch(
+    #[cfg(test)]
+    pub(crate) fn on_fetch(
         &mut self,
         fetch: FollowerFetch,
         log_end: i64,
@@ -341,7 +342,12 @@ impl Leader {
     }
 
     /// Proposes removing lagging replicas from the ISR. Call several times per `replica.lag.time.max.ms`.
-    pub fn on_tick(&mut self, log_end: i64, status: impl Fn(i32) -> Option<BrokerStatus>, now: Duration) -> Effects {
+    pub(crate) fn on_tick(
+        &mut self,
+        log_end: i64,
+        status: impl Fn(i32) -> Option<BrokerStatus>,
+        now: Duration,
+    ) -> Effects {
         let is_idle = self.followers.values().all(|follower| follower.end == Some(log_end) && !follower.joining);
         if is_idle && self.high_watermark == log_end && self.durable_end == log_end {
             return Effects::default();
@@ -398,7 +404,7 @@ impl Leader {
     }
 
     /// Handles the controller's response to a proposal, or its timeout.
-    pub fn on_isr_response(&mut self, sent: &IsrProposal, response: IsrResponse) -> Effects {
+    pub(crate) fn on_isr_response(&mut self, sent: &IsrProposal, response: IsrResponse) -> Effects {
         if sent.leader_epoch != self.epoch {
             return Effects::default();
         }

@@ -82,7 +82,7 @@ pub struct Grant {
     pub offset: i64,
     pub deliveries: i16,
     /// The most bytes that the record adds to a response.
-    pub size: usize,
+    pub(crate) size: usize,
     /// Whether the worker held it before.
     pub(super) is_return: bool,
 }

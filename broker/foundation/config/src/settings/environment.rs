@@ -24,11 +24,11 @@ const JVM_VARIABLES: [&str; 2] = ["KAFKA_OPTS", "EXTRA_ARGS"];
 
 /// The settings found in the environment.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Environment {
+pub(crate) struct Environment {
     /// Settings in ascending order of precedence.
-    pub entries: Vec<Entry>,
+    pub(crate) entries: Vec<Entry>,
     /// Variables that look like settings but are ignored.
-    pub warnings: Vec<Problem>,
+    pub(crate) warnings: Vec<Problem>,
 }
 
 /// Converts a variable name, without its prefix, to a config key.
@@ -74,7 +74,7 @@ fn system_properties(variable: &str, options: &str) -> Vec<Entry> {
 
 /// Extracts settings from the environment. Unknown variables that must not be ignored become entries, which
 /// [`Settings::new`](super::Settings::new) rejects.
-pub fn read(variables: impl Iterator<Item = (String, String)>) -> Environment {
+pub(crate) fn read(variables: impl Iterator<Item = (String, String)>) -> Environment {
     let mut variables: Vec<_> = variables.collect();
     variables.sort_by_key(|(name, _)| (name.starts_with("GOATQ_"), name.starts_with("KAFKA_CFG_"), name.clone()));
     let mut found = Environment::default();

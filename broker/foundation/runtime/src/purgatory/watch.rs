@@ -54,7 +54,8 @@ impl Watch {
     }
 
     /// Returns the number of watchers.
-    pub fn watchers(&self) -> usize {
+    #[cfg(test)]
+    pub(crate) fn watchers(&self) -> usize {
         self.watchers.len()
     }
 

@@ -51,7 +51,7 @@ impl Holder {
         self.0.is_some()
     }
 
-    pub fn principal(&self) -> &str {
+    pub(crate) fn principal(&self) -> &str {
         self.0.as_ref().map_or("", |names| &names.principal)
     }
 

@@ -24,7 +24,7 @@ impl Shortage {
     /// In the order of their declaration.
     pub const ALL: [Self; 3] = [Self::Delayed, Self::Evicted, Self::Refused];
 
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Delayed => "delayed",
             Self::Evicted => "evicted",
@@ -41,9 +41,9 @@ impl Shortage {
     name = resource.name()
 )]
 pub struct Exhausted {
-    pub resource: Resource,
-    pub limit: usize,
-    pub wanted: usize,
+    pub(crate) resource: Resource,
+    pub(crate) limit: usize,
+    pub(crate) wanted: usize,
 }
 
 /// The memory of one resource. Clones share it. It reads no clock, so state machines may use it.
@@ -248,7 +248,7 @@ impl Pool {
     }
 
     /// Returns the `count` principals that hold the most, largest first.
-    pub fn top_principals(&self, count: usize) -> Vec<(String, usize)> {
+    pub(crate) fn top_principals(&self, count: usize) -> Vec<(String, usize)> {
         self.0.state.lock().ledger.top_principals(count)
     }
 

@@ -183,7 +183,8 @@ impl ClientTelemetry {
     }
 
     /// Returns all samples in the Prometheus text format.
-    pub fn encode(&self, now: Duration) -> Result<String, fmt::Error> {
+    #[cfg(test)]
+    pub(crate) fn encode(&self, now: Duration) -> Result<String, fmt::Error> {
         self.encode_within(now, usize::MAX)
     }
 

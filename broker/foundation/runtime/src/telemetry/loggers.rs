@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use tracing::level_filters::LevelFilter;
 
 /// The logger whose level all others inherit by default.
-pub const ROOT: &str = "root";
+pub(crate) const ROOT: &str = "root";
 
 /// The loggers that can have their own level.
 const NAMES: &[&str] = &[

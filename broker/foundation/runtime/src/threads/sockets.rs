@@ -35,7 +35,7 @@ impl ThreadSockets {
         ListedSocket(self.clone(), (descriptor, peer))
     }
 
-    pub fn is_blocked(&self) -> bool {
+    pub(crate) fn is_blocked(&self) -> bool {
         self.is_blocked.load(Ordering::Relaxed)
     }
 

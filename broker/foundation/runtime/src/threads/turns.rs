@@ -32,17 +32,17 @@ impl LongestTurn {
         self.current_us.fetch_max(u64::try_from(turn.as_micros()).unwrap_or(u64::MAX), Ordering::Relaxed);
     }
 
-    pub fn get(&self) -> Duration {
+    pub(crate) fn get(&self) -> Duration {
         Duration::from_micros(self.current_us.load(Ordering::Relaxed).max(self.previous_us.load(Ordering::Relaxed)))
     }
 
     /// Starts a new window.
-    pub fn rotate(&self) {
+    pub(crate) fn rotate(&self) {
         self.previous_us.store(self.current_us.swap(0, Ordering::Relaxed), Ordering::Relaxed);
     }
 
     /// Measures the caller's thread by how late a timer fires, which also covers the tasks of libraries.
-    pub async fn sample(&self) {
+    pub(crate) async fn sample(&self) {
         loop {
             let due = Instant::now() + SAMPLE_INTERVAL;
             tokio::time::sleep_until(due).await;
@@ -103,7 +103,7 @@ impl Turns {
     }
 
     /// Runs a task of the node itself, which is measured but never queues.
-    pub async fn measure<F: Future>(&self, task: F) -> F::Output {
+    pub(crate) async fn measure<F: Future>(&self, task: F) -> F::Output {
         let mut task = pin!(task);
         poll_fn(|cx| self.timed(|| task.as_mut().poll(cx)).0).await
     }

@@ -163,7 +163,7 @@ pub struct Busy {
 
 impl Busy {
     /// Returns the total busy time since startup.
-    pub fn total(&self) -> Duration {
+    pub(crate) fn total(&self) -> Duration {
         let busy_time = |handle: &Handle| -> Duration {
             let metrics = handle.metrics();
             (0..metrics.num_workers()).map(|worker| metrics.worker_total_busy_duration(worker)).sum()

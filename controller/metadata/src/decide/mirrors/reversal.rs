@@ -43,7 +43,7 @@ pub struct Origin {
     /// Whether the source may have acknowledged records that the topic lacks.
     pub is_forced: bool,
     /// By partition.
-    pub forks: Vec<Fork>,
+    pub(crate) forks: Vec<Fork>,
 }
 
 impl Origin {

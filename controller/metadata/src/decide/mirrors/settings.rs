@@ -27,7 +27,7 @@ pub struct SettingChange {
     /// The new values. Without any, the resource is deleted.
     pub after: Values,
     /// The new mark, or `None` if the resource is no longer the mirror's.
-    pub mark: Option<String>,
+    pub(crate) mark: Option<String>,
 }
 
 impl SettingChange {

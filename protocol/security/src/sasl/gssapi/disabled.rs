@@ -11,11 +11,11 @@ fn not_built() -> SaslError {
 
 /// A broker's Kerberos identity.
 #[derive(Debug)]
-pub enum Acceptor {}
+pub(crate) enum Acceptor {}
 
 /// The broker's side of one exchange.
 #[derive(Debug)]
-pub enum AcceptorExchange {}
+pub(crate) enum AcceptorExchange {}
 
 pub(in crate::sasl) enum Initiator {}
 

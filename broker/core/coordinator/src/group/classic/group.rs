@@ -33,7 +33,7 @@ pub(super) enum JoinPhase {
 
 /// A classic group. Members see the live fields; `stored` mirrors the log.
 #[derive(Debug, Clone)]
-pub struct Group {
+pub(crate) struct Group {
     pub(in crate::group) id: ByteString,
     pub(in crate::group) state: GroupState,
     /// Wall-clock time at which `state` was entered. Unknown for groups created by an offset commit or stored in an old
@@ -199,7 +199,7 @@ impl Group {
         self.members.keys().cloned().collect()
     }
 
-    pub fn is_leader(&self, member: &str) -> bool {
+    pub(crate) fn is_leader(&self, member: &str) -> bool {
         self.leader.as_ref().is_some_and(|leader| *leader == *member)
     }
 
@@ -237,7 +237,7 @@ impl Group {
     }
 
     /// Removes a member or pending member. If it was the leader, another member takes over.
-    pub fn remove(&mut self, id: &str) -> Option<Member> {
+    pub(crate) fn remove(&mut self, id: &str) -> Option<Member> {
         self.pending_joins.remove(id);
         self.pending_syncs.remove(id);
         let member = self.members.remove(id)?;

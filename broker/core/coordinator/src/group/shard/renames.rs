@@ -35,7 +35,7 @@ fn renamed<'a>(
 }
 
 impl GroupShard {
-    pub fn follow_renames(&mut self, cx: &mut EventContext<'_>, call: CallId, image: &Arc<MetadataImage>) {
+    pub(crate) fn follow_renames(&mut self, cx: &mut EventContext<'_>, call: CallId, image: &Arc<MetadataImage>) {
         self.update_metadata(image);
         let deletions = self.metadata.topics.deletions();
         let mut is_complete =

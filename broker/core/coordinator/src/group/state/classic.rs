@@ -45,7 +45,7 @@ pub struct Protocol {
 
 /// A member's durable and in-memory state.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Member {
+pub(crate) struct Member {
     pub(in crate::group) id: ByteString,
     pub(in crate::group) instance: Option<ByteString>,
     pub(in crate::group) client_id: ByteString,

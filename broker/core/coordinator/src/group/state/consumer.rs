@@ -23,9 +23,9 @@ pub struct Subscriber {
     /// Subscription regex, which must match the whole topic name.
     pub pattern: Option<ByteString>,
     /// How long the member may take to revoke partitions.
-    pub rebalance_timeout_ms: i32,
+    pub(crate) rebalance_timeout_ms: i32,
     /// The member's preferred server-side assignor.
-    pub assignor: Option<ByteString>,
+    pub(crate) assignor: Option<ByteString>,
     /// Set if the member uses the classic protocol.
     pub classic: Option<ClassicMetadata>,
 }
@@ -33,14 +33,14 @@ pub struct Subscriber {
 /// Additional metadata for a classic protocol member.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClassicMetadata {
-    pub session_timeout_ms: i32,
+    pub(crate) session_timeout_ms: i32,
     /// The protocols the member joined with, never empty. The coordinator selects the first.
-    pub protocols: Vec<Protocol>,
+    pub(crate) protocols: Vec<Protocol>,
 }
 
 /// A member's reconciliation state.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum MemberState {
+pub(crate) enum MemberState {
     /// The member has its full target assignment for its epoch.
     #[default]
     Stable,
@@ -58,9 +58,9 @@ pub struct CurrentAssignment {
     pub epoch: i32,
     /// The previous epoch, kept because the response carrying the new one may have been lost.
     pub(crate) previous_epoch: i32,
-    pub state: MemberState,
+    pub(crate) state: MemberState,
     /// Partitions the member may consume.
-    pub assigned: Partitions,
+    pub(crate) assigned: Partitions,
     /// Partitions pending revocation.
     pub(crate) revoking: Partitions,
     /// The epoch at which each partition was assigned. Offset commits with an older epoch are rejected (KIP-1251).

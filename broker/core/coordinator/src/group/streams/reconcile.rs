@@ -8,7 +8,7 @@ use crate::group::state::streams::{CurrentAssignment, Tasks};
 
 impl StreamsGroup {
     /// Returns the member's next assignment, if it changes. `owned` is `None` if the heartbeat reported no tasks.
-    pub fn reconcile(&self, member: &ByteString, owned: Option<&Tasks>) -> Option<CurrentAssignment> {
+    pub(crate) fn reconcile(&self, member: &ByteString, owned: Option<&Tasks>) -> Option<CurrentAssignment> {
         let current = self.assignment(member);
         let target_epoch = self.target_metadata.assignment_epoch;
         let may_own = |tasks: &Tasks| !tasks.is_empty() && owned.is_none_or(|owned| owned.overlaps(tasks));

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use goatq_runtime::resources::{Holder, Lease, Pool, Resource, Shortage};
+use goatq_runtime::resources::{Holder, Lease, Pool, Shortage};
 
 use super::{
     CachedPartition, FINAL_EPOCH, FetchContext, Finished, INITIAL_EPOCH, Kind, NO_SESSION, Owner, PartitionKey,
@@ -42,7 +42,7 @@ pub struct SessionStats {
 
 /// All sessions of a node, or one shard of them.
 #[derive(Debug)]
-pub struct SessionCache<W> {
+pub(crate) struct SessionCache<W> {
     config: SessionConfig,
     pool: Pool,
     sessions: BTreeMap<i32, Session<W>>,
@@ -56,8 +56,9 @@ pub struct SessionCache<W> {
 
 impl<W: Watches> SessionCache<W> {
     /// Creates an empty cache.
-    pub fn new(config: SessionConfig) -> Self {
-        Self::shard(config, Pool::unlimited(Resource::FetchSessions), 0, 1)
+    #[cfg(test)]
+    pub(crate) fn new(config: SessionConfig) -> Self {
+        Self::shard(config, Pool::unlimited(goatq_runtime::resources::Resource::FetchSessions), 0, 1)
     }
 
     /// Creates one of `count` shards.
@@ -75,7 +76,7 @@ impl<W: Watches> SessionCache<W> {
     }
 
     /// Returns statistics for metrics.
-    pub fn stats(&self) -> SessionStats {
+    pub(crate) fn stats(&self) -> SessionStats {
         SessionStats { sessions: self.sessions.len(), partitions: self.partitions, evictions: self.evictions }
     }
 
@@ -83,7 +84,7 @@ impl<W: Watches> SessionCache<W> {
     ///
     /// # Errors
     /// See [`SessionError`]; the client then starts a new session.
-    pub fn begin(&mut self, request: SessionRequest, now: Duration) -> Result<FetchContext<W>, SessionError> {
+    pub(crate) fn begin(&mut self, request: SessionRequest, now: Duration) -> Result<FetchContext<W>, SessionError> {
         let SessionRequest { id, epoch, uses_ids, privileged, isolation, partitions, forgotten } = request;
         if epoch == INITIAL_EPOCH || epoch == FINAL_EPOCH {
             if id != NO_SESSION {
@@ -125,7 +126,7 @@ impl<W: Watches> SessionCache<W> {
     }
 
     /// Makes the session's next request read its quiet partitions too, unless that happened within `interval`.
-    pub fn wake_all_every(&mut self, interval: Duration, id: i32, now: Duration) {
+    pub(crate) fn wake_all_every(&mut self, interval: Duration, id: i32, now: Duration) {
         if let Some(session) = self.sessions.get_mut(&id)
             && now.saturating_sub(session.last_full_read) >= interval
         {
@@ -136,7 +137,7 @@ impl<W: Watches> SessionCache<W> {
 
     /// Returns the partitions at these session indexes, which the borrowed watch woke during the request. Returns
     /// `None` if the session was evicted or has moved to another epoch.
-    pub fn wake(&mut self, kind: Kind, indexes: Vec<u64>) -> Option<Vec<SessionPartition>> {
+    pub(crate) fn wake(&mut self, kind: Kind, indexes: Vec<u64>) -> Option<Vec<SessionPartition>> {
         let Kind::Incremental { id, epoch } = kind else { return None };
         let session = self.sessions.get_mut(&id).filter(|session| session.epoch == epoch)?;
         let indexes = session.wake(indexes);
@@ -148,7 +149,8 @@ impl<W: Watches> SessionCache<W> {
     ///
     /// # Errors
     /// Returns [`SessionError::InvalidEpoch`] if another request has used the session in the meantime.
-    pub fn finish(
+    #[cfg(test)]
+    pub(crate) fn finish(
         &mut self,
         kind: Kind,
         results: &[(&SessionPartition, ReadSummary)],

@@ -42,7 +42,7 @@ impl Leader {
     }
 
     /// Handles a follower's report of a fault that comes without a position.
-    pub fn on_stalled_follower(&mut self, node: i32) -> Effects {
+    pub(crate) fn on_stalled_follower(&mut self, node: i32) -> Effects {
         self.set_declines(node, true);
         let proposal = self.shrink(self.isr().to_vec(), false);
         Effects { high_watermark: self.advance(), proposal }

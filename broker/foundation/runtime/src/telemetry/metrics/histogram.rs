@@ -98,21 +98,13 @@ impl Histogram {
     }
 
     /// Returns the number of samples since startup.
-    pub fn count(&self) -> u64 {
+    pub(crate) fn count(&self) -> u64 {
         self.count.load(Ordering::Relaxed)
-    }
-
-    /// Returns the mean in milliseconds, or 0 if there are no samples.
-    pub fn mean_ms(&self) -> f64 {
-        match self.count() {
-            0 => 0.0,
-            count => self.sum_us.load(Ordering::Relaxed) as f64 / count as f64 / 1000.0,
-        }
     }
 
     /// Returns recent quantiles in milliseconds, or 0 if there are no samples. `quantiles` must be ascending and
     /// between 0 and 1.
-    pub fn quantiles_ms<const N: usize>(&self, quantiles: [f64; N]) -> [f64; N] {
+    pub(crate) fn quantiles_ms<const N: usize>(&self, quantiles: [f64; N]) -> [f64; N] {
         self.quantiles_with_zeros(quantiles, 0)
     }
 
@@ -202,7 +194,7 @@ mod tests {
         let [p50, p99] = histogram.quantiles_ms([0.5, 0.99]);
         assert!((50.0..57.0).contains(&p50) && (99.0..112.0).contains(&p99), "{p50} {p99}");
         assert_eq!(histogram.count(), 100);
-        assert!((histogram.mean_ms() - 50.5).abs() < 0.01);
+        assert!((histogram.mean_ms_among(&histogram) - 50.5).abs() < 0.01);
         histogram.rotate();
         assert!(histogram.quantiles_ms([0.5])[0] > 0.0);
         histogram.rotate();

@@ -23,11 +23,6 @@ impl Level {
         self.0.fetch_add(n, Ordering::Relaxed);
     }
 
-    /// Replaces the value.
-    pub fn set(&self, value: i64) {
-        self.0.store(value, Ordering::Relaxed);
-    }
-
     /// Returns the current value.
     pub fn get(&self) -> i64 {
         self.0.load(Ordering::Relaxed)

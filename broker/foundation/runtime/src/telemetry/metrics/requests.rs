@@ -162,11 +162,6 @@ impl RequestMetrics {
         self.count_errors(R::KEY, ErrorCode::None.code(), successes);
     }
 
-    /// Records `count` response entries with `error` (Kafka counts NONE too).
-    pub fn errors(&self, key: ApiKey, error: ErrorCode, count: u64) {
-        self.count_errors(key.into(), error.code(), count);
-    }
-
     fn count_errors(&self, key: ApiKey, code: i16, count: u64) {
         let slot = usize::try_from(i32::from(code) + 1).ok();
         if let Some(slot) = self.api(key).zip(slot).and_then(|(api, slot)| api.by_error.get(slot)) {
@@ -175,7 +170,7 @@ impl RequestMetrics {
     }
 
     /// Starts a new window of quantiles when the current one is old enough; called before a scrape.
-    pub fn rotate(&self, now: Duration) {
+    pub(crate) fn rotate(&self, now: Duration) {
         let mut rotated_at = self.rotated_at.lock();
         if now.saturating_sub(*rotated_at) < WINDOW {
             return;
