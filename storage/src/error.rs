@@ -127,14 +127,6 @@ pub enum OpenError {
     /// `partition.metadata` cannot be parsed.
     #[error("partition.metadata: {0}")]
     Metadata(String),
-    /// A file's name or size is not valid in a Kafka log.
-    #[error("invalid file {name}: {reason}")]
-    UnusableFile {
-        /// Name of the file.
-        name: String,
-        /// A description of the problem.
-        reason: String,
-    },
     /// An I/O error occurred.
     #[error("failed to open log: {0}")]
     Io(#[from] io::Error),

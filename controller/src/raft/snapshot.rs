@@ -59,6 +59,7 @@ pub enum SnapshotData {
 
 impl SnapshotData {
     /// Its length in bytes.
+    #[expect(clippy::len_without_is_empty, reason = "no caller needs it")]
     pub fn len(&self) -> u64 {
         match self {
             SnapshotData::Memory(bytes) => bytes.len() as u64,

@@ -476,14 +476,12 @@ fn remove_all(state: &mut State, dir: &Arc<Mutex<DirNode>>) {
 impl Disk for SimDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
         let node = self.open_node(path, mode)?;
-        let held = node.lock().handles.clone();
-        Ok(Arc::new(SimFile { disk: self.clone(), node, writable: mode != OpenMode::Read, _held: held }))
+        Ok(Arc::new(SimFile { disk: self.clone(), node, writable: mode != OpenMode::Read }))
     }
 
     fn open_direct(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DirectFile>> {
         let node = self.open_node(path, mode)?;
-        let held = node.lock().handles.clone();
-        Ok(Arc::new(direct::SimDirect { disk: self.clone(), node, _held: held }))
+        Ok(Arc::new(direct::SimDirect { disk: self.clone(), node }))
     }
 
     fn open_dir(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {

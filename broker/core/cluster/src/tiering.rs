@@ -77,8 +77,6 @@ pub enum TierError {
     Raced,
     #[error("the claim to the object store in the metadata has an unknown format")]
     InvalidLedger,
-    #[error("the store's claims folder has more than {0} objects; delete all but the last two")]
-    TooManyClaims(usize),
     #[error(
         "it lacks at least {count} objects, such as {example}. Mount the store or finish copying it, or accept the loss \
          with --force"

@@ -92,7 +92,7 @@ impl SaslServer {
         let server = self.clone();
         let connection = connection.clone();
         let respond = async move {
-            server.admit(&connection, api_key.into())?;
+            server.admit(&connection, api_key)?;
             let invalid = |error: DecodeError| CloseReason::InvalidRequest(error.to_string());
             let encoded = if api_key == ApiKey::SaslHandshake {
                 let request = SaslHandshakeRequest::from_bytes(body, version).map_err(invalid)?;

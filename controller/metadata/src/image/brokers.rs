@@ -165,6 +165,7 @@ impl BrokersImage {
     }
 
     /// Number of registered brokers.
+    #[expect(clippy::len_without_is_empty, reason = "no caller needs it")]
     pub fn len(&self) -> usize {
         self.by_id.len()
     }

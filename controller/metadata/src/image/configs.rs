@@ -164,6 +164,7 @@ impl ConfigsImage {
     }
 
     /// Returns the number of resources with overrides.
+    #[expect(clippy::len_without_is_empty, reason = "no caller needs it")]
     pub fn len(&self) -> usize {
         self.by_resource.len()
     }

@@ -16,8 +16,6 @@ use crate::io::{AlignedBuffer, DirectFile, DirectMode, IoFuture, direct::ALIGNME
 pub(super) struct SimDirect {
     pub(super) disk: SimDisk,
     pub(super) node: Arc<Mutex<FileNode>>,
-    /// Counts this handle among the file's open handles.
-    pub(super) _held: Arc<()>,
 }
 
 impl fmt::Debug for SimDirect {
@@ -28,7 +26,7 @@ impl fmt::Debug for SimDirect {
 
 impl SimDirect {
     fn clone_handle(&self) -> SimDirect {
-        SimDirect { disk: self.disk.clone(), node: self.node.clone(), _held: self._held.clone() }
+        SimDirect { disk: self.disk.clone(), node: self.node.clone() }
     }
 
     /// Starts a write and returns its change number. From now on readers may see the data, and a crash may keep any of

@@ -24,8 +24,6 @@ pub(super) struct SimFile {
     pub(super) disk: SimDisk,
     pub(super) node: Arc<Mutex<FileNode>>,
     pub(super) writable: bool,
-    /// Counts this handle among the file's open handles.
-    pub(super) _held: Arc<()>,
 }
 
 impl fmt::Debug for SimFile {
@@ -227,7 +225,7 @@ impl DiskFile for SimFile {
 
 impl SimFile {
     fn clone_handle(&self) -> SimFile {
-        SimFile { disk: self.disk.clone(), node: self.node.clone(), writable: self.writable, _held: self._held.clone() }
+        SimFile { disk: self.disk.clone(), node: self.node.clone(), writable: self.writable }
     }
 }
 

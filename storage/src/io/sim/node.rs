@@ -82,8 +82,6 @@ pub(super) struct FileNode {
     pub(super) acknowledged: u64,
     /// Whether the file has a directory entry. Only then does it count towards used space.
     pub(super) linked: bool,
-    /// Each open handle holds a clone.
-    pub(super) handles: Arc<()>,
     /// The bytes in a bad sector.
     pub(super) unreadable: Range<u64>,
     /// The process incarnation in which the file was damaged.

@@ -24,11 +24,7 @@ const READS: usize = 5;
 #[serde(untagged)]
 pub(super) enum Page {
     Original(Vec<RemoteEntry>),
-    ///
-    Rebuilt {
-        replaces: RemoteEntry,
-        entries: Vec<RemoteEntry>,
-    },
+    Rebuilt { replaces: RemoteEntry, entries: Vec<RemoteEntry> },
 }
 
 impl Page {

@@ -11,11 +11,11 @@ fn not_built() -> SaslError {
 
 /// A broker's Kerberos identity.
 #[derive(Debug)]
-pub(crate) enum Acceptor {}
+pub enum Acceptor {}
 
 /// The broker's side of one exchange.
 #[derive(Debug)]
-pub(crate) enum AcceptorExchange {}
+pub enum AcceptorExchange {}
 
 pub(in crate::sasl) enum Initiator {}
 
