@@ -11,7 +11,7 @@ from random import Random
 import pytest
 
 from archives import files, kills, logs
-from archives.sites import Archive
+from archives.sites import TOPIC, Archive
 from archives.state import (
     access,
     backups,
@@ -133,6 +133,11 @@ def test_a_voter_with_an_empty_disk_does_not_hold_the_migration(folder: Path) ->
     with unpacked(1, folder) as archive:
         wipe(archive.main.nodes[3])
         start(archive)
+        # No killed replica of a page-cache topic is eligible, so the operator decides if the new disk was the last.
+        for topic in archive.main.goatq("topic list --internal"):
+            if topic["offline"]:
+                assert archive.main.manifest.configs[f"{TOPIC}/{topic['name']}"]["durability"] == "page-cache"
+                archive.main.goatq(f"cluster unclean --topic {topic['name']} --elect")
         check_whole(archive)
 
 
