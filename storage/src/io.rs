@@ -298,6 +298,14 @@ fn cores() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
 }
 
+/// Runs blocking work on this thread: at once, unless a simulation delays it.
+pub async fn run_job<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    #[cfg(feature = "test-support")]
+    return sim::delays::run_job(work).await;
+    #[cfg(not(feature = "test-support"))]
+    work()
+}
+
 /// Returns the best disk available: io_uring or, if that is denied (as in most container runtimes), a thread pool. Logs
 /// a warning when it falls back.
 #[cfg(target_os = "linux")]

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, io, sync::Arc};
 
-use goatq_storage::io::sim::delays::run_job;
+use goatq_storage::io::run_job;
 use parking_lot::Mutex;
 
 /// Runs a disk call on the blocking pool. Without `offload`, as in simulations, runs it on this thread.

@@ -34,8 +34,8 @@ def restart(site: Site) -> None:
 
     Release 0.7 has stored 2, which must hold. For earlier ones, the migration must choose it as the safest value.
     """
-    for node, value in zip("123", "321" if site.release >= 7 else "121", strict=True):
-        site.manifest.settings[node][MINIMUM] = value
+    for name, value in zip("123", "321" if site.release >= 7 else "121", strict=True):
+        site.manifest.settings[name][MINIMUM] = value
     site.apply_settings()
     for number, node in site.nodes.items():
         node.stop()

@@ -43,8 +43,7 @@ pub(super) fn is_simulation_thread() -> bool {
     DELAYS.get().is_some()
 }
 
-/// Runs blocking work on this thread: at once, unless a simulation delays it.
-pub async fn run_job<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+pub(in crate::io) async fn run_job<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     let Some(delays) = Delays::current() else { return work() };
     let output = (delays.job)(Box::new(move || Box::new(work()))).await;
     *output.downcast().expect("a job returns the output of its work")

@@ -1,6 +1,6 @@
 //! Runs blocking work on dedicated threads, or inline when execution must be deterministic.
 
-use goatq_storage::io::sim::delays::run_job;
+use goatq_storage::io::run_job;
 use tokio::sync::Semaphore;
 
 /// Where blocking work runs.
