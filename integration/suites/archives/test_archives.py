@@ -96,7 +96,7 @@ def test_opens_whole(release: int, folder: Path) -> None:
 
 
 @each_release
-def test_opens_whole_after_kills(release: int, folder: Path, request: pytest.FixtureRequest) -> None:
+def test_opens_after_kills(release: int, folder: Path, request: pytest.FixtureRequest) -> None:
     seed = request.config.getoption("--seed")
     random = Random(f"{seed} {release}")
     with unpacked(release, folder) as archive:

@@ -14,6 +14,7 @@ thread_local! {
 }
 
 /// Returns whether this thread is inside [`block_on`].
+#[cfg(feature = "test-support")]
 pub(super) fn is_blocking() -> bool {
     IS_BLOCKING.get()
 }
