@@ -44,6 +44,10 @@ def test_backups_and_mirrors_outlast_an_upgrade(folder: Path) -> None:
         replicate(primary, standby)
         primary.goatq("group", "reset-offsets", "readers", f"--topic={TOPIC}", "--to=end")
         primary.goatq("backup", "create", backups)
+        # The new command works on the earlier release.
+        standby.binary = goatq_binary()
+        standby.goatq("mirror", "create", "spare", f"--source={primary.bootstrap}", "--topics=none")
+        standby.goatq("mirror", "delete", "spare")
         with cluster("restored", "GOATQ") as restored:
             restored.goatq("backup", "restore", backups)
             restored.goatq("cluster", "compare", f"--with-backup={backups}")

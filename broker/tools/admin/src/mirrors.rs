@@ -2,7 +2,7 @@
 
 use goatq_metadata::format::Gate;
 use goatq_protocol::ErrorCode;
-use goatq_rpc::mirror::{MirrorCall, MirrorError, MirrorStatus, VERSION};
+use goatq_rpc::mirror::{MirrorCall, MirrorError, MirrorRequest, MirrorStatus, Removal, Remove, UNKNOWN_CALL, VERSION};
 use serde::de::DeserializeOwned;
 
 use super::{Admin, AdminError, ErrorKind, Result, Target};
@@ -32,6 +32,18 @@ impl Admin {
             return Err(AdminError::new(ErrorKind::Conflict, message));
         }
         Ok(self.send(Target::Any, &call.request(), VERSION).await?.result()?)
+    }
+
+    /// Deletes a mirror. Release 0.2 knows only a simpler call.
+    pub async fn remove_mirror(&self, options: Remove) -> Result<Removal> {
+        match self.mirror(&MirrorCall::Remove(options.clone())).await {
+            Err(error) if !options.dry_run && error.message == UNKNOWN_CALL.trim_end_matches('.') => {}
+            removal => return removal,
+        }
+        let call = serde_json::json!({ "delete": { "name": options.name, "topics": options.topics } });
+        self.send(Target::Any, &MirrorRequest { json: call.to_string().into() }, VERSION).await?.result::<()>()?;
+        let kept = vec!["all ACLs, because the broker runs an earlier release".to_owned()];
+        Ok(Removal { kept, ..Removal::default() })
     }
 
     /// Lists the mirrors with their status.

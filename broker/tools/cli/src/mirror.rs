@@ -163,8 +163,7 @@ async fn delete(client: &ClientArgs, admin: &Admin, arguments: &DeleteArgs) -> a
     } else if !dry_run {
         client.check_target()?;
     }
-    let removal =
-        admin.mirror(&MirrorCall::Remove(Remove { name: name.clone(), topics, keep_access, dry_run })).await?;
+    let removal = admin.remove_mirror(Remove { name: name.clone(), topics, keep_access, dry_run }).await?;
     let Removal { topics, changes, kept } = &removal;
     let json =
         serde_json::json!({ "deleted": name, "dry_run": dry_run, "topics": topics, "changes": changes, "kept": kept });
