@@ -221,7 +221,7 @@ impl Rules<'_> {
             .map(|key| (key, self.layers.value(key).map(str::trim).filter(|address| !address.is_empty())));
         for (key, address) in [("http.listener", network.http_listener.as_deref())].into_iter().chain(apis) {
             let Some(address) = address else { continue };
-            let is_valid = HostPort::parse(address).is_some() && !address.contains('/');
+            let is_valid = HostPort::parse(address).is_some() && !address.contains(['/', ' ']);
             self.require(is_valid, key, || format!("{address:?} is not host:port"));
         }
         let named = self.layers.value(LOGIN_LISTENER).map(str::trim).filter(|name| !name.is_empty());

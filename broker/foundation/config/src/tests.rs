@@ -249,6 +249,7 @@ fn validates_cross_key_constraints() {
         (&[("http.listener", "")], Ok(())),
         (&[("http.listener", "nowhere")], Err("is not host:port")),
         (&[("schema.registry.listener", "http://localhost:8081")], Err("is not host:port")),
+        (&[("http.listener", "127.0.0.1: 9644")], Err("is not host:port")),
         (&[("sqs.listener", "9324")], Err("is not host:port")),
         (&[("sqs.listener", "0.0.0.0:9324")], Err("read and delete the messages of all queues")),
         (&[("sqs.listener", "127.0.0.1:9324"), ("sqs.account.id", "123456789012")], Ok(())),
