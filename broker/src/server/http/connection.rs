@@ -29,6 +29,8 @@ use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 /// HTTP library.
 const MAX_HEAD_BYTES: usize = 64 << 10;
 const MAX_READ_BYTES: usize = 8 << 10;
+/// How long a request may still run after its client has stopped sending. A probe such as `nc -N` then still reads.
+const HALF_CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone, Copy)]
 pub(in crate::server) struct ConnectionLimits {
@@ -77,7 +79,10 @@ impl Listener for BoundedListener {
         let peer = Peer { address, slot, head_room, certified_user: Arc::default(), is_active: Arc::default() };
         let inner = MaybeDone::Future(open(incoming, self.tls.clone(), peer.clone()).boxed());
         let deadline = Box::pin(tokio::time::sleep(self.limits.idle_timeout));
-        (BoundedStream { inner, peer, limits: self.limits, accepted_at: Instant::now(), deadline, evicted }, address)
+        let accepted_at = Instant::now();
+        let stream =
+            BoundedStream { inner, peer, limits: self.limits, accepted_at, deadline, evicted, owes_response: false };
+        (stream, address)
     }
 
     fn local_addr(&self) -> io::Result<SocketAddr> {
@@ -153,9 +158,16 @@ pub(in crate::server) struct BoundedStream {
     accepted_at: Instant,
     deadline: Pin<Box<Sleep>>,
     evicted: Pin<Box<WaitForCancellationFutureOwned>>,
+    /// Whether the client has sent bytes since the last write.
+    owes_response: bool,
 }
 
 impl BoundedStream {
+    fn on_write(&mut self) {
+        self.owes_response = false;
+        self.peer.extend_deadline();
+    }
+
     fn socket(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Pin<&mut Box<dyn ByteStream>>>> {
         if self.peer.is_active.swap(false, Ordering::Relaxed) {
             let idle_deadline = || Instant::now() + self.limits.idle_timeout;
@@ -186,6 +198,13 @@ impl AsyncRead for BoundedStream {
         let mut part = ReadBuf::new(buffer.initialize_unfilled_to(length));
         ready!(ready!(self.socket(cx))?.poll_read(cx, &mut part))?;
         let count = part.filled().len();
+        if count == 0 && self.owes_response {
+            // The HTTP library would drop the request at the end of the input.
+            let deadline = self.deadline.deadline().min(Instant::now() + HALF_CLOSE_TIMEOUT);
+            self.deadline.as_mut().reset(deadline);
+            return self.deadline.as_mut().poll(cx).map(Ok);
+        }
+        self.owes_response = count > 0;
         buffer.advance(count);
         self.peer.head_room.store(room - count, Ordering::Relaxed);
         Poll::Ready(Ok(()))
@@ -194,7 +213,7 @@ impl AsyncRead for BoundedStream {
 
 impl AsyncWrite for BoundedStream {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        self.peer.extend_deadline();
+        self.on_write();
         ready!(self.socket(cx))?.poll_write(cx, bytes)
     }
 
@@ -203,7 +222,7 @@ impl AsyncWrite for BoundedStream {
         cx: &mut Context<'_>,
         parts: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        self.peer.extend_deadline();
+        self.on_write();
         ready!(self.socket(cx))?.poll_write_vectored(cx, parts)
     }
 
@@ -224,7 +243,7 @@ impl AsyncWrite for BoundedStream {
 #[cfg(test)]
 mod tests {
     use goatq_net::{SocketConfig, Transport};
-    use tokio::io::AsyncReadExt;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpStream;
 
     use super::*;
@@ -242,5 +261,26 @@ mod tests {
         assert_eq!(silent.read(&mut [0; 8]).await.unwrap_err().kind(), io::ErrorKind::TimedOut);
         drop(silent);
         listener.accept().await;
+    }
+
+    #[tokio::test]
+    async fn a_half_closed_client_gets_a_quick_response_and_holds_no_slow_request() {
+        let inner = Transport::System.bind(([127, 0, 0, 1], 0).into(), &SocketConfig::default()).unwrap();
+        let address = inner.address();
+        let limits =
+            ConnectionLimits { port: "port", count: 9, idle_timeout: Duration::from_secs(3_600), lifetime: None };
+        let listener = BoundedListener::new(inner, None, limits, &Resources::default());
+        let router = axum::Router::new()
+            .route("/quick", axum::routing::get(tokio::task::yield_now))
+            .route("/slow", axum::routing::get(std::future::pending::<()>));
+        tokio::spawn(axum::serve(listener, router).into_future());
+        for (path, status) in [("quick", Some("HTTP/1.1 200 OK")), ("slow", None)] {
+            let mut client = TcpStream::connect(address).await.unwrap();
+            client.write_all(format!("GET /{path} HTTP/1.1\r\n\r\n").as_bytes()).await.unwrap();
+            client.shutdown().await.unwrap();
+            let mut response = String::new();
+            client.read_to_string(&mut response).await.unwrap();
+            assert_eq!(response.lines().next(), status);
+        }
     }
 }
