@@ -147,7 +147,7 @@ def test_a_lost_quorum_is_recovered_from_old_data(folder: Path) -> None:
         for node in lost:
             wipe(node)
         survivor.start()
-        survivor.wait_unready("the voters that do not respond: 2,3.")
+        survivor.wait_unready("2,3. Start them with this release. If half of the voters or more are gone for good, run")
         survivor.stop()
         command = [goatq_binary(), "cluster", "recover", f"--config={survivor.write_config()}", "--execute"]
         subprocess.run(command, env=environment(), check=True)

@@ -2,6 +2,7 @@
 //!
 //! [`goatq_controller::migration`] has the rules.
 
+use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,7 +32,8 @@ pub(super) async fn wait(
     if level >= MIN_FORMAT_LEVEL {
         return Ok(true);
     }
-    starting.spawn_until_cancelled(report_wait(controller.clone(), starting.health.clone()));
+    let lost_voters = starting.config.current().quorum.lost_voters.clone();
+    starting.spawn_until_cancelled(report_wait(controller.clone(), starting.health.clone(), lost_voters));
     let has_old_data = local_image.needs_migration();
     if has_old_data {
         starting.enter("format migration");
@@ -61,13 +63,18 @@ pub(super) async fn wait(
     Ok(true)
 }
 
-async fn report_wait(controller: Controller, health: Arc<Health>) {
+async fn report_wait(controller: Controller, health: Arc<Health>, lost_voters: BTreeSet<i32>) {
     let mut obstacles = controller.migration_obstacles();
     let report = async {
         loop {
             tokio::time::sleep(REPORT_DELAY).await;
             let level = controller.image().features.format_level();
-            let text = obstacles.borrow_and_update().as_ref().map(|obstacles| describe(level, obstacles));
+            let voters = Vec::from_iter(controller.status().voters.into_keys().filter(|id| !lost_voters.contains(id)));
+            let majority = controller.status().voters.len() / 2 + 1;
+            let text = obstacles.borrow_and_update().as_ref().map(|obstacles| {
+                let responding = voters.iter().filter(|id| obstacles.get(id) != Some(&Obstacle::SilentVoter));
+                describe(level, obstacles, responding.count() >= majority)
+            });
             health
                 .set_problems(FORMAT_CHECK, Vec::from_iter(text.map(|text| Problem { text, blocks_readiness: true })));
         }
@@ -80,7 +87,7 @@ async fn report_wait(controller: Controller, health: Arc<Health>) {
     health.set_problems(FORMAT_CHECK, Vec::new());
 }
 
-fn describe(level: i16, obstacles: &Obstacles) -> String {
+fn describe(level: i16, obstacles: &Obstacles, has_majority: bool) -> String {
     let nodes = |wanted: Obstacle| {
         let ids = obstacles.iter().filter(|(_, obstacle)| **obstacle == wanted).map(|(id, _)| id.to_string());
         Some(ids.collect::<Vec<_>>().join(",")).filter(|ids| !ids.is_empty())
@@ -95,18 +102,20 @@ fn describe(level: i16, obstacles: &Obstacles) -> String {
         );
     }
     if let Some(ids) = nodes(Obstacle::SilentVoter) {
-        let _ = write!(
-            text,
-            " It waits for the voters that do not respond: {ids}. Start them with this release. If they are gone for \
-             good, restart this node with format.migration.lost.voters={ids}."
-        );
+        let _ = write!(text, " It waits for the voters that do not respond: {ids}. Start them with this release.");
+        if has_majority {
+            let _ =
+                write!(text, " If they are gone for good, restart this node with format.migration.lost.voters={ids}.");
+        }
     }
     if let Some(ids) = nodes(Obstacle::SilentBroker) {
-        let _ = write!(text, " It waits one session timeout for the brokers that do not respond: {ids}.");
+        let _ = write!(text, " It waits one session timeout for the other nodes that do not respond: {ids}.");
     }
     if obstacles.is_empty() {
-        text += " It waits for an active controller to raise the level. If most voters are gone for good, run \
-                 `goatq cluster recover`.";
+        text += " It waits for an active controller to raise the level.";
+    }
+    if !has_majority {
+        text += " If half of the voters or more are gone for good, run `goatq cluster recover`.";
     }
     text
 }
@@ -138,10 +147,16 @@ mod tests {
     #[test]
     fn the_report_names_each_node_with_its_remedy() {
         let obstacles = [(1, Obstacle::EarlierRelease), (2, Obstacle::SilentVoter), (4, Obstacle::EarlierRelease)];
-        let text = describe(3, &obstacles.into());
+        let text = describe(3, &obstacles.into(), true);
         for part in ["level 3", "earlier release: 1,4.", "former release", "stop all nodes", "lost.voters=2."] {
             assert!(text.contains(part), "{text}");
         }
-        assert!(describe(3, &Obstacles::new()).contains("goatq cluster recover"));
+    }
+
+    #[test]
+    fn only_a_lost_majority_calls_for_a_recovery() {
+        assert!(!describe(3, &Obstacles::new(), true).contains("recover"));
+        let text = describe(3, &[(2, Obstacle::SilentVoter), (3, Obstacle::SilentVoter)].into(), false);
+        assert!(text.contains("goatq cluster recover") && !text.contains("lost.voters"), "{text}");
     }
 }
