@@ -108,6 +108,11 @@ check topics-alter "PartitionCount: 3" eval 't TopicCommand --alter --topic "$to
 check producer-perf-test "20000 records sent.*99.9th" producer_perf
 check consumer-perf-test "$(date +%Y)-.*, 20[0-9]{3}|, 20000" t ConsumerPerformance --topic "$topic-perf" --num-records 20000 --timeout 60000
 if [ -n "${LOG_DIR:-}" ]; then
+  # The tool fails if the broker trims the segment's padding meanwhile. A padded segment ends at a block.
+  for _ in {1..60}; do
+    (($(stat -c %s "$LOG_DIR/$topic-perf-0/00000000000000000000.log") % 512)) && break
+    sleep 0.5
+  done
   check dump-log "baseOffset: 0 .*isvalid: true" tool org.apache.kafka.tools.DumpLogSegments --print-data-log \
     --files "$LOG_DIR/$topic-perf-0/00000000000000000000.log"
   check dump-index "passed sanity check" tool org.apache.kafka.tools.DumpLogSegments --index-sanity-check \
