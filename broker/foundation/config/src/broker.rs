@@ -424,8 +424,6 @@ pub struct TransactionConfig {
 /// Producer ids.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ProducerConfig {
-    /// `producer.id.expiration.ms`: state of an idle producer is dropped after this time.
-    pub(crate) id_expiration: Duration,
     /// `producer.id.expiration.check.interval.ms`.
     pub id_expiration_check_interval: Duration,
 }

@@ -128,7 +128,6 @@ impl<'a> ConfigBuilder<'a> {
             transactions: self.transactions()?,
             share_states: self.share_states()?,
             producers: ProducerConfig {
-                id_expiration: self.ms("producer.id.expiration.ms")?,
                 id_expiration_check_interval: self.ms("producer.id.expiration.check.interval.ms")?,
             },
             security: self.security_config()?,

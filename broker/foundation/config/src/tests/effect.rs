@@ -92,9 +92,6 @@ fn other_supported_keys_are_read() {
     }
 }
 
-/// Fields that are read only within the config module, each with the reason.
-const READ_WITHIN: &[(&str, &str)] = &[("id_expiration", "topic.rs passes it to logs as part of their configuration")];
-
 /// A value that is parsed but never used would be silently ignored. Every view field must be read outside the config
 /// module, and every storage config field by the storage crate.
 #[test]
@@ -114,9 +111,7 @@ fn every_field_of_a_view_is_read() {
         assert!(!fields.is_empty());
         unread.extend(fields.into_iter().filter(|field| !reads(code, field)));
     }
-    let allowed: Vec<_> = READ_WITHIN.iter().map(|(field, _)| *field).collect();
-    unread.sort_unstable();
-    assert_eq!(unread, allowed);
+    assert!(unread.is_empty(), "{unread:?}");
 }
 
 /// Returns the field name if the line declares a public field.
