@@ -163,8 +163,11 @@ pub(in crate::server) struct BoundedStream {
 }
 
 impl BoundedStream {
-    fn on_write(&mut self) {
-        self.owes_response = false;
+    fn on_write(&mut self, cx: &Context<'_>) {
+        if std::mem::take(&mut self.owes_response) {
+            // A read may be holding back the end of the input.
+            cx.waker().wake_by_ref();
+        }
         self.peer.extend_deadline();
     }
 
@@ -213,7 +216,7 @@ impl AsyncRead for BoundedStream {
 
 impl AsyncWrite for BoundedStream {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        self.on_write();
+        self.on_write(cx);
         ready!(self.socket(cx))?.poll_write(cx, bytes)
     }
 
@@ -222,7 +225,7 @@ impl AsyncWrite for BoundedStream {
         cx: &mut Context<'_>,
         parts: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        self.on_write();
+        self.on_write(cx);
         ready!(self.socket(cx))?.poll_write_vectored(cx, parts)
     }
 
