@@ -279,5 +279,3 @@ impl LostNodes {
         self.lost.get(&id).map(|disconnection| disconnection.deadline)
     }
 }
-
-// Names of the last release.

@@ -171,5 +171,3 @@ pub(crate) const MAX_CHECKPOINTS_PER_ROUND: usize = 64;
 pub(crate) fn max_removals_per_round(due: usize) -> usize {
     (due / 30).max(16)
 }
-
-// Names of the last release.

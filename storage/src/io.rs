@@ -446,5 +446,3 @@ fn temp_path_for(path: &Path) -> io::Result<(&Path, std::path::PathBuf)> {
     name.push(".tmp");
     Ok((dir, dir.join(name)))
 }
-
-// Names of the last release.

@@ -463,5 +463,3 @@ impl Drop for Log {
         }
     }
 }
-
-// Names of the last release.

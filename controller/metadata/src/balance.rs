@@ -330,5 +330,3 @@ fn pursue(state: &mut State<'_>, goals: Goals) {
         state.when_steady(rebalance::leaders);
     }
 }
-
-// Names of the last release.

@@ -418,5 +418,3 @@ impl<'a> Change<'a> {
 
 #[cfg(test)]
 mod tests;
-
-// Names of the last release.

@@ -433,5 +433,3 @@ impl RaftNetworkV2<MetadataRaft> for Peer {
         }
     }
 }
-
-// Names of the last release.

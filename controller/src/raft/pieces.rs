@@ -91,8 +91,6 @@ impl Assembly {
     }
 }
 
-// Names of the last release.
-
 #[cfg(test)]
 mod tests {
     use super::*;

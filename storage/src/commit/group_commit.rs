@@ -542,5 +542,3 @@ impl GroupCommit {
         self.shared.health.wake();
     }
 }
-
-// Names of the last release.

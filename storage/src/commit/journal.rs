@@ -642,5 +642,3 @@ impl State {
         }
     }
 }
-
-// Names of the last release.

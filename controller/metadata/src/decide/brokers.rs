@@ -373,5 +373,3 @@ pub(super) fn changes_on(
     }
     records
 }
-
-// Names of the last release.
