@@ -9,10 +9,11 @@ use std::{
 use bytestring::ByteString;
 use serde::{Deserialize, Serialize};
 
+use super::syncs::replayed;
 use super::{Command, Context, Decision, InvalidConfig, MAX_CONFIGS_PER_REQUEST, MIN_INSYNC_REPLICAS};
 use crate::{
     durability::Durability,
-    image::{ConfigKind, ConfigResource, MetadataImage, PartitionImage, TopicImage, is_paired_credential},
+    image::{ConfigKind, ConfigResource, MetadataImage, TopicImage, is_paired_credential},
     record::{ConfigRecord, MetadataRecord, PartitionChangeRecord},
 };
 
@@ -229,36 +230,44 @@ fn decide_each<C>(
     Decision { records, response: AlterConfigsResponse { resources: results } }
 }
 
-/// Clears the ELRs affected by a change of `min.insync.replicas`. ELR membership holds only under the old value, so it
-/// must end in the same image in which leaders see the new one (KIP-966).
+/// Clears the ELRs that a change of `min.insync.replicas` outdates. They must end in the same image in which leaders
+/// see the new value (KIP-966).
 fn clear_stale_elrs(cx: &Context<'_>, changes: &[MetadataRecord]) -> Vec<MetadataRecord> {
     let changed = |record: &MetadataRecord| match record {
         MetadataRecord::Config(record) if *record.key == *MIN_INSYNC_REPLICAS => Some(record.resource_name.clone()),
         _ => None,
     };
     let names: BTreeSet<ByteString> = changes.iter().filter_map(changed).collect();
+    if names.is_empty() {
+        return Vec::new();
+    }
+    let Some(after) = replayed(cx.image, changes) else { return Vec::new() };
+    let min_insync = |topic: &str| cx.defaults.min_insync(&after, topic);
     let cluster_wide = names.iter().any(|name| name.is_empty());
     match cluster_wide {
-        true => clear_elrs(cx.image, cx.image.topics.all()),
-        false => clear_elrs(cx.image, names.iter().filter_map(|name| cx.image.topics.any_by_name(name))),
+        true => clear_elrs(&after, after.topics.all(), min_insync),
+        false => clear_elrs(&after, names.iter().filter_map(|name| after.topics.any_by_name(name)), min_insync),
     }
 }
 
-/// A partition commits nothing without a leader, or without the majority that its durability needs. Its ELR then holds
-/// under any minimum.
+/// Clears the ELR of each partition that can commit under its new minimum. Any other ELR still holds.
+///
+/// A leader that keeps its ELR gets a new partition epoch. So it cannot expand the ISR before it knows the minimum.
 pub(super) fn clear_elrs<'a>(
     image: &MetadataImage,
     topics: impl Iterator<Item = &'a Arc<TopicImage>>,
+    min_insync: impl Fn(&str) -> usize,
 ) -> Vec<MetadataRecord> {
     let mut records = Vec::new();
     for topic in topics {
         let durability = Durability::of(image, &topic.name).unwrap_or_default();
-        let may_commit = |it: &PartitionImage| it.has_leader() && it.isr.len() >= durability.needed_in_sync(it, 0);
-        for (index, _) in (0..).zip(&topic.partitions).filter(|(_, it)| may_commit(it) && !it.elr.is_empty()) {
+        let minimum = min_insync(&topic.name);
+        for (index, partition) in (0..).zip(&topic.partitions).filter(|(_, it)| it.has_leader() && !it.elr.is_empty()) {
+            let may_commit = partition.isr.len() >= durability.needed_in_sync(partition, minimum);
             let record = PartitionChangeRecord {
                 topic_id: topic.id,
                 partition_id: index,
-                elr: Some(Vec::new()),
+                elr: may_commit.then(Vec::new),
                 ..PartitionChangeRecord::default()
             };
             records.push(record.into());

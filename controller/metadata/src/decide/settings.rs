@@ -147,7 +147,10 @@ impl ReportSettings {
             records.push(CLUSTER_SETTINGS.set(&setting.key.to_owned(), Some(&value.to_owned())));
             if setting.key == MIN_ISR.key && setting.dynamic(image).is_none() {
                 let inherits = |name: &str| image.configs.value(&ConfigResource::topic(name), setting.key).is_none();
-                records.extend(clear_elrs(image, image.topics.all().filter(|topic| inherits(&topic.name))));
+                // Before the first value, each leader has committed under the minimum of its own file.
+                let is_first = is_forming || setting.stored(image).is_none();
+                let minimum = if is_first { 1 } else { value.parse().unwrap_or(1) };
+                records.extend(clear_elrs(image, image.topics.all().filter(|it| inherits(&it.name)), |_| minimum));
             }
         }
         records.extend(syncs::on_config_changes(image, &TopicDefaults::default(), &records));

@@ -30,11 +30,7 @@ pub(super) fn on_config_changes(
     if !changes.iter().any(sets_durability) {
         return records;
     }
-    let mut after = before.clone();
-    if changes.iter().any(|record| replay(&mut after, record).is_err()) {
-        // The writer meets the same error, and refuses the command.
-        return records;
-    }
+    let Some(after) = replayed(before, changes) else { return records };
     for topic in after.topics.all() {
         let former = defaults.durability(before, &topic.name);
         let durability = defaults.durability(&after, &topic.name);
@@ -49,6 +45,12 @@ pub(super) fn on_config_changes(
         }
     }
     records
+}
+
+/// Returns the image after `changes`. If there is none, the writer meets the same error, and refuses the command.
+pub(super) fn replayed(before: &MetadataImage, changes: &[MetadataRecord]) -> Option<MetadataImage> {
+    let mut after = before.clone();
+    changes.iter().all(|record| replay(&mut after, record).is_ok()).then_some(after)
 }
 
 /// A replica that has applied a change, and then synced its log.

@@ -100,6 +100,18 @@ fn after_a_migration_the_safest_value_wins_in_any_order() {
 }
 
 #[test]
+fn a_higher_minimum_keeps_the_elrs() {
+    let mut cluster = Cluster::new(&[1, 2]);
+    for id in [1, 2, 8, 9] {
+        cluster.report(id, MIN_ISR, Some("2"));
+    }
+    cluster.create("t");
+    cluster.report(1, MIN_ISR, Some("3"));
+    assert_eq!(cluster.report(2, MIN_ISR, Some("3")), Some("3"));
+    assert!(cluster.has_elr("t"));
+}
+
+#[test]
 fn a_rolling_change_applies_with_the_last_broker_and_clears_the_affected_elrs() {
     let mut cluster = Cluster::new(&[1, 2]);
     for id in [1, 2, 8, 9] {
