@@ -6,6 +6,7 @@
 
 use futures_util::FutureExt;
 use goatq_metadata::decide::{Command, brokers::RegisterBroker, fencing::absent_successors};
+use tokio::time::Instant;
 
 use super::{Controller, SubmitError, calls::LeaderRequest, disconnects::PROBE_INTERVAL};
 
@@ -23,6 +24,7 @@ impl Controller {
         if !self.running.monitors_sessions {
             return self.submit_here(command).await;
         }
+        let asked = Instant::now();
         loop {
             // The image of a new leader may lack the last ISR changes.
             self.confirm_leadership().await?;
@@ -31,6 +33,11 @@ impl Controller {
             let is_replaced = last.incarnation != command.incarnation && command.replaces == Some(last.epoch);
             if !is_replaced || command.check(&image).is_err() {
                 break;
+            }
+            // The same failure may have hit the others, so only a later response counts.
+            if self.has_successor_in_doubt(&image, last.id, asked.elapsed()) {
+                tokio::time::sleep(PROBE_INTERVAL).await;
+                continue;
             }
             // First, so that two brokers that register at once do not count on each other.
             let is_first_check = self.running.ended.lock().insert((last.id, last.epoch), "it has restarted").is_none();

@@ -186,6 +186,15 @@ impl Controller {
         absent
     }
 
+    /// Whether a partition of `leaving` would be left to brokers that have not responded within `since`, although one
+    /// of them is not absent yet.
+    pub(super) fn has_successor_in_doubt(&self, image: &MetadataImage, leaving: i32, since: Duration) -> bool {
+        let status = self.status();
+        let unheard = image.brokers.unfenced().map(|broker| broker.id).filter(|id| last_append(&status, *id) > since);
+        let successors = absent_successors(image, &[leaving], &unheard.collect());
+        successors.into_iter().any(|id| self.takes_metadata(&status, id) && !self.may_be_paused(id))
+    }
+
     /// Returns this node's broker if the node has restarted without that role. It has no session that could expire.
     fn former_local_broker(&self, image: &MetadataImage) -> Option<Fencing> {
         let id = i32::try_from(*self.running.raft.node_id()).ok()?;

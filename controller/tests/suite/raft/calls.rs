@@ -10,7 +10,7 @@ use goatq_controller::{
 use goatq_metadata::SubmitError;
 use goatq_metadata::{
     decide::{
-        brokers::RegisterBroker,
+        brokers::{IncarnationHistory, RegisterBroker},
         topics::{CreateTopics, NewTopic},
     },
     image::{ConfigResource, PartitionImage},
@@ -260,4 +260,33 @@ async fn any_of_the_brokers_that_failed_together_may_lead() {
         let partition = partitions(&leader).remove(0);
         assert_eq!((partition.leader, partition.elr), (number(returning), Vec::new()));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn broker_that_returns_at_once_leads_although_another_has_just_failed() {
+    let mut quorum = Quorum::start().await;
+    let leader = quorum.node(quorum.leader().await);
+    for id in [7, 8] {
+        quorum.start_node(id).await;
+        leader.submit(register(number(id))).await.unwrap().unwrap();
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        assert!(!beat(&quorum.node(id), number(id), false).await.fenced);
+    }
+    for node in NODES.into_iter().chain([7, 8]) {
+        tokio::spawn(quorum.node(node).detect_silence(super::silence::DEFAULT));
+    }
+    let topic = NewTopic { replication_factor: 2, ..NewTopic::named("t") };
+    leader.submit(CreateTopics { topics: vec![topic], validate_only: false }).await.unwrap();
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    quorum.network.isolated.lock().insert(7);
+    tokio::time::sleep(Duration::from_millis(100)).await;
+
+    let last = leader.image().brokers.get(8).unwrap().clone();
+    let directory = register(8).log_dirs[0];
+    let before = vec![IncarnationHistory { directory, incarnations: vec![last.incarnation], ended_in_order: false }];
+    let restarted =
+        RegisterBroker { incarnation: Uuid::from_u128(1), replaces: Some(last.epoch), before, ..register(8) };
+    leader.submit(restarted).await.unwrap().unwrap();
+    beat(&leader, 8, false).await;
+    assert_eq!(partitions(&leader)[0].leader, 8);
 }
