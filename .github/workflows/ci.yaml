@@ -14,7 +14,7 @@ jobs:
     timeout-minutes: 180
     # The fault and crash-image tests need root, namespaces and loop devices. One test needs IPv6 on loopback.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init --volume /dev:/dev --sysctl net.ipv6.conf.all.disable_ipv6=0
     steps:
       - uses: actions/checkout@v7

@@ -16,7 +16,7 @@ jobs:
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 90
     # A binary that is built on the runner itself needs a newer glibc than RHEL 9 has.
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     steps:
       - uses: actions/checkout@v7
       - run: git config --global --add safe.directory "$PWD"

@@ -5,7 +5,7 @@
 #
 # `docker buildx build --platform linux/amd64,linux/arm64 ...` builds both architectures, with a cross compiler.
 # packaging/image builds either image around a binary that you already have.
-ARG BUILD_BASE=docker.io/library/rust:1.95-bookworm
+ARG BUILD_BASE=docker.io/library/rust:1.100-bookworm
 ARG KAFKA_BASE=docker.io/library/debian:12-slim
 ARG GOATQ_BASE=gcr.io/distroless/cc-debian12:nonroot
 # Docker's classic builder does not set BUILDPLATFORM.

@@ -89,7 +89,7 @@ async fn accept(sqs: Arc<Sqs>, listener: Listener, port: Arc<Port>) {
     let pool = sqs.pool(Resource::Connections).clone();
     let table = ConnectionTable::new(LISTENER, port.max_connections, port.tls.is_some(), pool);
     let http_port = HttpPort::new(listener, table);
-    for number in 0.. {
+    for number in 0..u64::MAX {
         let (incoming, slot) = http_port.accept().await;
         let peer = incoming.peer;
         let has_interrupted = slot.has_interrupted;

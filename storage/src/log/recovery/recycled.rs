@@ -50,7 +50,7 @@ fn valid_len(manifest: &dyn DiskFile, log: &dyn DiskFile, base_offset: i64, reco
     let mut end = 0;
     loop {
         let read = manifest.read_at(&mut buffer, at)?;
-        for entry in buffer[..read].chunks_exact(ENTRY_SIZE) {
+        for entry in buffer[..read].as_chunks::<ENTRY_SIZE>().0 {
             let field = |at: usize| u32::from_be_bytes([entry[at], entry[at + 1], entry[at + 2], entry[at + 3]]);
             let position = u64::from(field(0));
             let size = u64::from(field(4));

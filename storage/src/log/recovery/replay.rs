@@ -297,7 +297,7 @@ fn truncate_txn_index(segment: &Segment, from: i64) -> io::Result<bool> {
     'file: loop {
         // Entries that cannot be read are rebuilt like lost ones.
         let read = file.read_at(&mut buffer, valid_len).unwrap_or(0);
-        for entry in buffer[..read].chunks_exact(txn::ENTRY_SIZE) {
+        for entry in buffer[..read].as_chunks::<{ txn::ENTRY_SIZE }>().0 {
             match txn::decode(entry) {
                 Some(aborted) if aborted.last_offset < from => valid_len += txn::ENTRY_SIZE as u64,
                 _ => break 'file,

@@ -22,7 +22,7 @@ pub(crate) fn encode_all(aborted: &[AbortedTxn]) -> Vec<u8> {
 
 /// Decodes the valid entries.
 pub(crate) fn decode_all(bytes: &[u8]) -> impl Iterator<Item = AbortedTxn> {
-    bytes.chunks_exact(ENTRY_SIZE).filter_map(decode)
+    bytes.as_chunks::<ENTRY_SIZE>().0.iter().filter_map(|entry| decode(entry))
 }
 
 /// Decodes an entry. Returns `None` for an unknown version or impossible offsets, such as zeros left by a crash.

@@ -106,7 +106,7 @@ impl Drain {
         let ids = self.brokers.resolve(admin).await?;
         if ids.is_empty() {
             args.note("no broker matches");
-            return print_json(args, &Explained::default());
+            return print_json(args, &Explained::default()).map(|()| ExitCode::SUCCESS);
         }
         let registered = admin.cluster().await?.brokers;
         for id in ids.iter().filter(|id| registered.iter().all(|broker| broker.id != **id)) {
@@ -125,7 +125,7 @@ impl Drain {
                 false => "is marked for draining and gets no new replicas; run goatq cluster status to follow progress",
             };
             ids.iter().for_each(|id| args.note(format!("broker {id} {state}")));
-            return print_json(args, &Explained::default());
+            return print_json(args, &Explained::default()).map(|()| ExitCode::SUCCESS);
         }
         let done = rebalance_until_done(admin, args, Goals::Repair, &ids).await?;
         let counts = admin.replica_counts(&ids).await?;
@@ -200,17 +200,17 @@ fn print_plan(args: &ClientArgs, explained: &Explained) -> anyhow::Result<ExitCo
     let moves = moved.count();
     let stuck = plan.stuck.len();
     args.note(format!("{changes} partitions would change, {moves} of them would move ({mib} MiB), {stuck} would stay"));
-    print_json(args, explained)
+    print_json(args, explained).map(|()| ExitCode::SUCCESS)
 }
 
-fn print_json(args: &ClientArgs, Explained { plan, reasons, holds }: &Explained) -> anyhow::Result<ExitCode> {
+fn print_json(args: &ClientArgs, Explained { plan, reasons, holds }: &Explained) -> anyhow::Result<()> {
     let changes = plan.changes.iter().zip(reasons).map(|(ReplicaChange { topic, partition, from, to, .. }, reason)| {
         json!({ "topic": topic, "partition": partition, "from": from, "to": to, "reason": reason })
     });
     let stuck = plan.stuck.iter().map(|(topic, partition, _)| json!({ "topic": topic, "partition": partition }));
     let held = holds.iter().map(|hold| json!({ "broker": hold.broker, "reason": hold.to_string() }));
     let json = json!({ "changes": Vec::from_iter(changes), "stuck": Vec::from_iter(stuck), "held_back": Vec::from_iter(held) });
-    args.finish(&json, String::new)
+    args.print(&json, String::new)
 }
 
 fn print_changes(args: &ClientArgs, changes: &[ReplicaChange], reasons: &[String]) {

@@ -32,8 +32,8 @@ impl Id {
     fn to_bytes(self) -> [u8; ID_LEN] {
         let mut bytes = [0; ID_LEN];
         let words = [self.topic, self.partition as u32, self.producer, self.batch, self.index, self.size];
-        for (chunk, word) in bytes.chunks_exact_mut(4).zip(words) {
-            chunk.copy_from_slice(&word.to_be_bytes());
+        for (chunk, word) in bytes.as_chunks_mut().0.iter_mut().zip(words) {
+            *chunk = word.to_be_bytes();
         }
         bytes
     }

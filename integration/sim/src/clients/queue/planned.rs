@@ -116,7 +116,7 @@ impl PlannedLoad {
         let topic_id = Cell::default();
         learn_topic_id(&mut client, LOAD, &topic_id).await;
         let topic_id = topic_id.get();
-        for member in 0_u32.. {
+        for member in 0..u32::MAX {
             random_sleep(&mut client.rng, 40).await;
             let Some(leader) = client.leader(&key).await else { continue };
             let request = ShareFetchRequest {

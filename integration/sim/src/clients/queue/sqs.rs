@@ -87,7 +87,7 @@ impl QueueLoad {
     }
 
     pub(super) async fn work_through_sqs(&self, worker: u32, mut client: Client) {
-        for round in 0_u64.. {
+        for round in 0..u64::MAX {
             let (busy, requested_ms) = (self.enter().await, self.shared.env.wall_ms());
             let request = json!({
                 "MaxNumberOfMessages": client.rng.random_range(1..=4),
