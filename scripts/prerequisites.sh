@@ -73,33 +73,28 @@ install_prebuilt() {
   has micromamba && micromamba create --yes --quiet --prefix "$1" --override-channels --channel conda-forge "${@:2}" >&2
 }
 
-require_java() { require javac:default-jdk-headless mvn:maven; }
-
-# Playwright and ESLint refuse the Node.js 18 of Debian 12.
-require_node() {
-  local minimum=v20.19 prefix=$HOME/.cache/goatq-ci/node
-  has_node() { has node && has npm && version_at_least "$(node --version)" $minimum; }
-  has_node || PATH=$prefix/path:$PATH
-  if has_node; then return; fi
-  if install_prebuilt "$prefix" nodejs=22; then
-    # Only these go on the PATH, because the package brings an openssl too.
-    mkdir -p "$prefix/path"
-    ln -sf ../bin/{node,npm} "$prefix/path"
-    hash -r
-  else
-    require node:nodejs npm
+# require_toolchain NAME MINIMUM CONDA_PACKAGE VERSION_COMMAND PROGRAM...
+# Debian's releases are too old. Only the named programs go on the PATH, because the packages bring an openssl too.
+require_toolchain() {
+  local prefix=$HOME/.cache/goatq-ci/$3-$2 program
+  is_recent() { version_at_least "$($4 2>/dev/null | grep -oE '[0-9]+(\.[0-9]+)*' | head -n 1)" "$2"; }
+  if is_recent "$@"; then return; fi
+  PATH=$prefix/path:$PATH
+  if [ ! -d "$prefix/path" ] && install_prebuilt "$prefix" "$3=$2"; then
+    mkdir "$prefix/path"
+    for program in "${@:5}"; do ln -s "../bin/$program" "$prefix/path"; done
   fi
-  has_node || fail "Node.js $minimum or later is required, found $(node --version); put it or micromamba on the PATH"
+  is_recent "$@" || fail "$1 $2 or later is required; put it or micromamba on the PATH"
 }
 
-# Go 1.21 and later download the toolchain that go.mod names.
-require_go() {
-  local prefix=$HOME/.cache/goatq-ci/go
-  PATH=$prefix/bin:$PATH
-  has go || install_prebuilt "$prefix" go-nocgo || install_packages golang-go
-  version_at_least "$(go env GOVERSION)" go1.21 ||
-    fail "Go 1.21 or later is required; on Debian 12, install golang-go from bookworm-backports"
+require_java() {
+  require_toolchain Java 25 openjdk 'javac --version' java javac jar keytool
+  require_toolchain Maven 3.10 maven 'mvn --batch-mode --version' mvn
 }
+
+require_node() { require_toolchain Node.js 26 nodejs 'node --version' node npm; }
+require_go() { require_toolchain Go 1.27 go-nocgo 'go version' go gofmt; }
+require_python() { require_toolchain Python 3.15 python 'python3 --version' python3; }
 
 require_helm() {
   local version=3.19.0
@@ -127,13 +122,13 @@ require_postgresql() {
   PATH=$(dirname "$(compgen -G "$pattern" | sort -V | tail -n 1)"):$PATH
 }
 
-# Microsoft's emulator of Azure Storage, which needs Node.js 22.
+# Microsoft's emulator of Azure Storage.
 require_azurite() {
-  local version=3.37.0
+  local version=3.38.0
   local prefix=$HOME/.cache/goatq-ci/azurite-$version
   PATH=$prefix/bin:$PATH
+  require_node
   has azurite-blob && return
-  install_prebuilt "$prefix" nodejs=22 || cannot_run "Azurite is required; put azurite-blob or micromamba on the PATH"
   npm install --global --prefix "$prefix" --silent --ignore-scripts --no-audit --no-fund "azurite@$version" >&2
 }
 
@@ -145,17 +140,13 @@ require_kerberos() {
   [ -n "$(find /usr/lib* -maxdepth 3 -name 'libgssapiv2.so*')" ] || install_packages libsasl2-modules-gssapi-mit
 }
 
-require_python() {
-  require python3
-  python3 -c 'import tomllib' 2>/dev/null || fail "Python 3.11 or later is required, found $(python3 --version)"
-}
-
 # Installs the Python project of integration/pyproject.toml, unless its pins are unchanged. Sets `venv`, and the
 # variables with which Python finds the suites and the launcher.
 require_python_project() {
   require_python
-  require flock:util-linux
-  venv=$HOME/.cache/goatq-ci/python
+  # lz4 is compiled, because it has no wheel for this Python.
+  require flock:util-linux cc:build-essential
+  venv=$HOME/.cache/goatq-ci/venv-3.15
   export PYTHONPATH=$PWD/integration/suites:$PWD/integration/support PYTHONDONTWRITEBYTECODE=1
   mkdir -p "$venv"
   local lock pins name packages

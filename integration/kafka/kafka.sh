@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Installs and runs Apache Kafka, the reference for tests and benchmarks. Needs Maven and Java 17 or later.
+# Installs and runs Apache Kafka, the reference for tests and benchmarks. Needs Maven and Java 25.
 #
 #   kafka.sh install            fetch the jars from Maven Central unless cached, and print their directory
 #   DATA=dir kafka.sh [start]   format DATA if it is new, start a node on loopback, wait for it and print its pid
@@ -31,7 +31,7 @@ fail() {
 }
 
 install_jars() (
-  command -v java >/dev/null || fail "java not found; install Java 17 or later"
+  command -v java >/dev/null || fail "java not found; install Java 25"
   mkdir -p "$(dirname "$libs")"
   exec 9>"$libs.lock"
   flock 9

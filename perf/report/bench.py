@@ -59,7 +59,7 @@ class Bench:
     def has_time(self) -> bool:
         return time.monotonic() - STARTED < self.time_limit_s
 
-    def run(self, servers: list[Server], rows: list[Row]) -> Generator[tuple[Row, dict[str, Cell]], None, None]:
+    def run(self, servers: list[Server], rows: list[Row]) -> Generator[tuple[Row, dict[str, Cell]]]:
         """Yields a row's cells after each of its rounds."""
         with TemporaryDirectory(prefix="goatq-report-", dir=self.directory) as data, ExitStack() as running:
             running.callback(self.loads.java.stop)

@@ -27,7 +27,7 @@ class Check:
         if self.tier not in TIERS or self.runs not in ("alone", "serial", "paired", "idle"):
             raise ValueError(f"the row '{self.name}' has an unknown value of `tier` or `runs`")
 
-    def steps(self) -> list["Check"]:
+    def steps(self) -> list[Check]:
         if not self.each:
             return [self]
         return [

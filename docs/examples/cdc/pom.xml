@@ -7,7 +7,7 @@
   <version>1</version>
   <packaging>pom</packaging>
   <properties>
-    <debezium.version>3.7.1.Final</debezium.version>
+    <debezium.version>3.8.0.Final</debezium.version>
     <iceberg.version>1.12.0</iceberg.version>
   </properties>
   <!-- The sink, with its file formats, Hadoop's access to local files and the driver for its catalog. -->
@@ -30,7 +30,7 @@
     <dependency>
       <groupId>org.apache.hadoop</groupId>
       <artifactId>hadoop-client-runtime</artifactId>
-      <version>3.4.3</version>
+      <version>3.5.0</version>
     </dependency>
     <dependency>
       <groupId>org.postgresql</groupId>
@@ -42,7 +42,7 @@
     <plugins>
       <plugin>
         <artifactId>maven-dependency-plugin</artifactId>
-        <version>3.8.1</version>
+        <version>3.11.0</version>
         <executions>
           <execution>
             <id>debezium</id>

@@ -5,7 +5,7 @@ import subprocess
 import time
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import yaml
 
@@ -15,7 +15,6 @@ VALUES = CHART / "tests/values"
 HOST_IP, GUEST_IP = "10.88.0.1", "10.88.0.2"
 
 Object = dict[str, Any]
-T = TypeVar("T")
 
 
 class CommandError(Exception):
@@ -30,7 +29,7 @@ def run(*command: object, stdin: str = "", env: dict[str, str] | None = None) ->
     return result.stdout
 
 
-def wait_until(description: str, probe: Callable[[], T | None], seconds: float = 300, interval: float = 0.5) -> T:
+def wait_until[T](description: str, probe: Callable[[], T | None], seconds: float = 300, interval: float = 0.5) -> T:
     """Polls until the probe returns a true value. Failed connections and commands count as false."""
     deadline, last = time.monotonic() + seconds, None
     while time.monotonic() < deadline:

@@ -26,7 +26,7 @@ class Recording:
         FILE.write_text("".join(f"{json.dumps(line)}\n" for line in lines))
 
     @staticmethod
-    def load() -> "Recording":
+    def load() -> Recording:
         recording = Recording({}, {})
         for line in map(json.loads, FILE.read_text().splitlines()):
             if "topic" in line:

@@ -29,7 +29,7 @@ class Version:
     schema: str
 
     @staticmethod
-    def of(body: dict[str, Any]) -> "Version":
+    def of(body: dict[str, Any]) -> Version:
         return Version(body["subject"], body["version"], body["id"], body["schema"])
 
 

@@ -72,7 +72,9 @@ class Load:
     def copy(self) -> None:
         """After any error both clients start again from the committed offsets, as an application would."""
         while not self.stop_copying.is_set():
-            producer, consumer = Producer(self.config | {"transactional.id": self.group}), self.consumer(self.group)
+            # Before 0.4, no node wakes a blocked producer: see docs/reference/faults.md#transactions-with-librdkafka.
+            producer = Producer(self.config | {"transactional.id": self.group, "connections.max.idle.ms": 20_000})
+            consumer = self.consumer(self.group)
             try:
                 producer.init_transactions(TRANSACTION_CALL_TIMEOUT_S)
                 consumer.subscribe([self.source])

@@ -142,7 +142,7 @@ def send(address: str, key: int, identity: Path | None, trust: Path) -> bytes:
             with context.wrap_socket(plain, server_hostname=host) as stream:
                 stream.sendall(struct.pack(">ihhih", 10, key, 0, 1, -1))
                 return stream.recv(4096)
-        except (ssl.SSLError, ConnectionError):
+        except ssl.SSLError, ConnectionError:
             return b""
 
 

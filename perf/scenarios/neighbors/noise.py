@@ -59,7 +59,7 @@ class Neighbor:
                 await action(node)
             except TimeoutError:
                 self.counts["timeouts"] += 1
-            except (OSError, EOFError):
+            except OSError, EOFError:
                 self.counts["disconnects"] += 1
             except Refused as error:
                 self.counts[str(error)] += 1

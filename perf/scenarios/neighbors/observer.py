@@ -105,7 +105,7 @@ class Observer:
             seen.logged_fencings += int(self.increase(node, "fencings", node.output().count("fencing broker")))
             try:
                 page = node.get("/metrics")
-            except (OSError, HTTPException, AssertionError):
+            except OSError, HTTPException, AssertionError:
                 seen.failed_samples["/metrics"] += 1
                 continue
             for name, labels, value in SERIES.findall(page):

@@ -5,7 +5,6 @@ import socket
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
-from typing import TypeVar
 
 import pytest
 from confluent_kafka import TopicPartition
@@ -19,7 +18,6 @@ from launcher.volume import Volume
 from tiering import topic as tiering
 from tiering.store import ENDPOINT, Store
 
-T = TypeVar("T")
 MB = 10**6
 PARTITIONS = 3
 # Bytes per second of each node's disk, and of its link in each direction.
@@ -141,7 +139,7 @@ class Testbed:
         )
         return {member.member_id for member in described.members}
 
-    def ask(self, what: str, request: Callable[[AdminClient], T]) -> T:
+    def ask[T](self, what: str, request: Callable[[AdminClient], T]) -> T:
         """Gives each attempt a new client, because librdkafka keeps asking a former leader or coordinator."""
         responses: list[T] = []
 

@@ -1,6 +1,6 @@
 module goatq/integration/clients/sarama
 
-go 1.26.0
+go 1.27.0
 
 // Pinned: this release leaves the maximum timestamp of a batch unset.
 require github.com/IBM/sarama v1.45.0

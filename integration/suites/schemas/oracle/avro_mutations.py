@@ -27,7 +27,7 @@ def mutate(maker: TypeMaker, holder: list[Json]) -> str:
         candidates = [place for place in places(holder) if kinds is None or kind(place.type) in kinds]
         try:
             change(maker, maker.rng.choice(candidates))
-        except (LookupError, TypeError, AttributeError, ValueError):
+        except LookupError, TypeError, AttributeError, ValueError:
             continue  # The schema has no such place, or an earlier change broke it.
         return change.__name__
 

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 @dataclass(frozen=True)
 class Schema:
     text: str
-    references: tuple["Reference", ...] = ()
+    references: tuple[Reference, ...] = ()
 
 
 @dataclass(frozen=True)

@@ -64,7 +64,7 @@ class Enum:
 class Message:
     name: str
     fields: list[Field] = field(default_factory=list)
-    types: list["Message | Enum"] = field(default_factory=list)
+    types: list[Message | Enum] = field(default_factory=list)
     statements: list[str] = field(default_factory=list)
 
 

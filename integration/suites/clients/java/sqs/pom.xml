@@ -7,7 +7,7 @@
     <dependency>
       <groupId>software.amazon.awssdk</groupId>
       <artifactId>sqs</artifactId>
-      <version>2.59.7</version>
+      <version>2.61.10</version>
       <exclusions>
         <!-- Only the asynchronous client needs it. -->
         <exclusion>
