@@ -24,7 +24,8 @@ fn find() -> anyhow::Result<PathBuf> {
         return Ok(std::path::absolute(given)?);
     }
     let program = std::env::current_exe()?;
-    let folder = program.ancestors().skip(1).find(|folder| !folder.ends_with("deps"));
+    // A test lies deep in the folder of its profile, which Cargo marks with a lock file.
+    let folder = program.ancestors().find(|folder| folder.join(".cargo-lock").exists()).or(program.parent());
     let folder = folder.context("the executable has no parent directory")?;
     if std::env::var_os(IS_BUILT_VAR).is_none() {
         build(folder)?;
