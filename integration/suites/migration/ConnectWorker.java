@@ -7,6 +7,7 @@ import java.net.http.HttpResponse;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.nio.file.StandardOpenOption;
+import java.time.Duration;
 import java.util.Map;
 import java.util.stream.IntStream;
 
@@ -79,7 +80,10 @@ final class ConnectWorker {
             return Files.readString(output).contains("line " + (lines - 1) + "\n");
         });
         process.destroy();
-        process.waitFor();
+        // Connect's shutdown hook can hang when it races with Jetty's. Its tasks then go on committing their offsets.
+        if (!process.waitFor(Duration.ofSeconds(30))) {
+            process.destroyForcibly().waitFor();
+        }
         Testbed.check(Files.mismatch(input, output) < 0, "Connect skipped or repeated lines");
         Testbed.report("Connect has copied each of %d lines once", lines);
     }
