@@ -75,9 +75,7 @@ async fn process(
         forgotten: forgotten.collect(),
     };
     cx.connection.extensions.keep(|| SessionGuard { shares: cx.node.shares.clone(), connection: cx.connection.id });
-    if cx.node.shares.has_queue(&group) {
-        cx.connection.departure.watch();
-    }
+    cx.connection.departure.watch();
     let added = added_partitions(&request);
     let acknowledgements = acknowledgements(&mut request);
     let partitions = match cx.node.shares.open(session_request) {

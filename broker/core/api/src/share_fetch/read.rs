@@ -114,9 +114,10 @@ impl Reader<'_> {
         let mut is_first = self.params.opens_session;
         loop {
             let opened = self.open(&partitions).await;
-            let Some(_idle) = self.wait_in_queues(&opened, std::mem::take(&mut is_first)) else {
+            let _idle = self.wait_in_queues(&opened, std::mem::take(&mut is_first));
+            if self.has_member_left() {
                 return Vec::new();
-            };
+            }
             let is_last = Instant::now() >= deadline || self.cx.node.fetch.stopping.is_cancelled();
             let signal = Signal::default();
             // Register watches before polling, so that records arriving in between are not missed.
@@ -164,6 +165,13 @@ impl Reader<'_> {
             self.wait(&opened, &signal, if looks_ahead { lookahead_deadline } else { deadline }).await;
             drop(watches);
         }
+    }
+
+    /// Whether nobody awaits the response. A record in it would use up a delivery unseen.
+    fn has_member_left(&self) -> bool {
+        let connection = &self.cx.connection;
+        connection.departure.has_happened()
+            || !self.cx.node.shares.is_waiting(self.params.group, self.params.member, connection.id)
     }
 
     /// Returns a result without records, if the client may read the partition on this node.

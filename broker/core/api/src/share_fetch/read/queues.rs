@@ -20,20 +20,17 @@ const MAX_BYTES: usize = 4 << 20;
 pub(super) const LOOKAHEAD_WAIT: Duration = Duration::from_millis(250);
 
 impl Reader<'_> {
-    /// Counts the fetch as an idle worker of its queues. Returns `None` if the worker has left, and must take no record.
-    pub(super) fn wait_in_queues(&self, opened: &Opened, opens_session: bool) -> Option<Vec<Idle>> {
-        let cx = self.cx;
-        let params = &self.params;
+    /// Counts the fetch as an idle worker of its queues.
+    pub(super) fn wait_in_queues(&self, opened: &Opened, opens_session: bool) -> Vec<Idle> {
         let mut idle = Vec::new();
         for (_, opened) in opened {
             let Ok((_, Loaded::Queue(queue))) = opened else { continue };
             if opens_session {
-                queue.return_held(Holder::of(params.member));
+                queue.return_held(Holder::of(self.params.member));
             }
             idle.push(queue.wait());
         }
-        let is_waiting = || cx.node.shares.is_waiting(params.group, params.member, cx.connection.id);
-        (idle.is_empty() || (!cx.connection.departure.has_happened() && is_waiting())).then_some(idle)
+        idle
     }
 
     /// Returns the end offset of each queue that the group may see now.

@@ -96,6 +96,23 @@ fn a_record_that_kills_its_consumers_is_archived_at_the_delivery_limit() {
     assert_eq!(acquire(&mut Peer::connect(node.address()).unwrap(), 6, topic_id), None);
 }
 
+#[test]
+fn a_member_that_disconnects_while_it_waits_uses_up_no_delivery() {
+    let node = Node::start(&SMALL_INTERNAL_TOPICS).unwrap();
+    let topic_id = create_queue(&node, "jobs");
+    let mut peer = Peer::connect(node.address()).unwrap();
+    assert_eq!(acquire(&mut peer, 1, topic_id), None);
+    let next = ShareFetchRequest { share_session_epoch: 1, max_wait_ms: 300_000, ..fetch_request(1, topic_id) };
+    peer.send(1, &next, 1).unwrap();
+    drop(peer);
+    let mut batch = BatchBuilder::new(BatchOptions::default());
+    batch.push(NewRecord { timestamp: -1, value: Some(b"mail"), ..Default::default() }).unwrap();
+    await_start_offset(&node, 0);
+    produce(&node, batch);
+    let mut peer = Peer::connect(node.address()).unwrap();
+    assert_eq!(wait_until("a delivery", || Ok(acquire(&mut peer, 2, topic_id))).unwrap(), 1);
+}
+
 /// The first member's release must not unload the partition while the second still holds the record.
 #[test]
 fn a_delivery_counts_when_the_last_two_sessions_end_together() {
