@@ -306,12 +306,22 @@ impl Admin {
         self.call(Target::Any, &request, 0, |response| Ok(response.cluster_authorized_operations & DESCRIBE != 0)).await
     }
 
-    /// Deletes a group that has no members, with its offsets.
+    async fn is_idle_share_group(&self, name: &str) -> bool {
+        self.share_group(name).await.is_ok_and(|group| group.members.is_empty())
+    }
+
+    /// Deletes a group that has no members and is no queue, with its offsets.
     pub async fn delete_group(&self, name: &str) -> Result<()> {
+        const IS_QUEUE: &str = "it is a queue, whose jobs would reach no worker; use `goatq queue delete`";
         let request = DeleteGroupsRequest { groups_names: vec![name.into()] };
         self.retrying(|| async {
             let response = self.send(self.coordinator(name).await?, &request, 2).await?;
-            check(single(response.results)?.error_code, None).map_err(|error| error.about(format_args!("group {name}")))
+            let code = single(response.results)?.error_code;
+            let checked = match code == ErrorCode::NonEmptyGroup.code() && self.is_idle_share_group(name).await {
+                true => Err(AdminError::new(ErrorKind::Conflict, IS_QUEUE)),
+                false => check(code, None),
+            };
+            checked.map_err(|error| error.about(format_args!("group {name}")))
         })
         .await
     }

@@ -46,7 +46,7 @@ impl Purge {
 }
 
 impl Delete {
-    /// Deletes the configs last, so that another run finds what a failed one has left.
+    /// Another run finds what a failed one has left.
     pub(super) async fn run(&self, admin: &Admin, args: &ClientArgs) -> anyhow::Result<ExitCode> {
         let queue = &self.queue;
         let group = if_found(admin.share_group(queue).await)?;
@@ -75,8 +75,15 @@ impl Delete {
         for topic in &deleted {
             if_found(admin.delete_topic(topic).await)?;
         }
-        if_found(admin.delete_group(queue).await)?;
+        // The broker keeps the group of a queue that still has a topic. By then it has checked the user's right.
+        let is_kept = match if_found(admin.delete_group(queue).await) {
+            Err(error) if error.kind == ErrorKind::Conflict => true,
+            result => result.map(|_| false)?,
+        };
         configs::alter_group(admin, queue, &stored.into_keys().map(|key| (key, None)).collect()).await?;
+        if is_kept {
+            if_found(admin.delete_group(queue).await)?;
+        }
         let rest = if kept.is_empty() { String::new() } else { format!(" These topics remain: {}.", kept.join(", ")) };
         let result = json!({ "name": queue, "status": "deleted", "deleted_topics": deleted, "kept_topics": kept });
         args.finish(&result, || escape(&format!("Deleted queue {queue}{topics}.{rest}")))

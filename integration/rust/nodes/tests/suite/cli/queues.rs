@@ -277,8 +277,8 @@ fn a_restore_neither_repeats_a_redrive_nor_feeds_the_live_queue() {
 }
 
 #[test]
-fn deleting_a_queue_as_a_group_counts_its_jobs() {
-    let (_node, cli) = start();
+fn a_queue_cannot_be_deleted_as_a_group() {
+    let (node, cli) = start();
     cli.ok("queue create jobs -p 2");
     cli.pipe("topic produce jobs -p 0", numbers(0..3));
     cli.ok("queue create audit --topic jobs --from end");
@@ -291,8 +291,16 @@ fn deleting_a_queue_as_a_group_counts_its_jobs() {
     cli.fails("group delete jobs", 2, jobs);
     let warnings = cli.both("group delete -r .* --dry-run").1;
     assert_eq!(warnings, format!("goatq: warning: {audit}goatq: warning: {jobs}"));
-    let (deleted, warnings) = cli.both("group delete audit missing --if-exists -y");
-    assert_eq!(deleted, "Deleted group audit.\nGroup missing does not exist.\n");
-    assert!(warnings.contains(audit), "{warnings}");
+    cli.fails("group delete audit -y", 1, "use `goatq queue delete`");
+    let request = goatq_protocol::message::DeleteGroupsRequest { groups_names: vec!["jobs".into()] };
+    let result = goatq_integration::cluster::send_request(&node, &request, 3).unwrap().results.remove(0);
+    assert_eq!(result.error_code, goatq_protocol::ErrorCode::NonEmptyGroup.code());
+    assert!(result.error_message.unwrap().contains("goatq queue delete"));
+    cli.shows("queue list", "jobs jobs 0 4 ");
     assert!(!cli.both("group delete readers -y").1.contains("queue"));
+    // The first keeps the topic, which the second reads.
+    cli.ok("queue delete audit -y");
+    assert_eq!(column(&cli.json("group list"), "name"), json!(["jobs"]));
+    cli.ok("queue delete jobs -y");
+    assert_eq!(cli.json("group list"), json!([]));
 }
