@@ -108,6 +108,7 @@ impl PageCursor {
             read_committed: self.read_committed,
             next: self.next.clone(),
             end: self.end.clone(),
+            ..Cursor::default()
         };
         let Some(range) = &mut self.range else {
             let records = fetch(admin, &mut cursor, max_records, Duration::ZERO, &mut sweep).await?;

@@ -35,7 +35,7 @@ const MIN_PARTITION_BYTES: usize = 16 << 10;
 const MAX_DECODED_BYTES: usize = 64 << 20;
 const MAX_WAIT: Duration = Duration::from_secs(10);
 
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Cursor {
     pub topic: String,
     /// If set, a fetch fails once another topic has taken the name.
@@ -46,6 +46,9 @@ pub struct Cursor {
     pub next: BTreeMap<i32, i64>,
     /// The end offsets as of the last seek or fetch.
     pub end: BTreeMap<i32, i64>,
+    /// As of the last fetch. An open transaction keeps the `end` of a `read_committed` cursor below them.
+    #[serde(skip)]
+    pub high_watermarks: BTreeMap<i32, i64>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -276,10 +279,10 @@ impl Admin {
         let located = located.map_err(|error| error.also_needing("Read"))?;
         Ok(Cursor {
             topic: topic.to_owned(),
-            topic_id: None,
             read_committed,
             next: located.iter().map(|at| (at.partition, at.offset)).collect(),
             end: located.iter().map(|at| (at.partition, at.end)).collect(),
+            ..Cursor::default()
         })
     }
 
@@ -321,6 +324,7 @@ impl Admin {
                 } else {
                     let end = if cursor.read_committed { data.last_stable_offset } else { data.high_watermark };
                     cursor.end.insert(partition, end);
+                    cursor.high_watermarks.insert(partition, data.high_watermark);
                     let mut decoded =
                         Decoded { partition, records: VecDeque::new(), resume, is_committed: cursor.read_committed };
                     let max_records =

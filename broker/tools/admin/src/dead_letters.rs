@@ -205,8 +205,7 @@ impl Admin {
         LetterId { partition, offset }: LetterId,
     ) -> Result<(Origin, i64)> {
         let next = BTreeMap::from([(partition, offset)]);
-        let mut cursor =
-            Cursor { topic: topic.to_owned(), topic_id: None, read_committed: false, next, end: BTreeMap::new() };
+        let mut cursor = Cursor { topic: topic.to_owned(), next, ..Cursor::default() };
         let record = self.fetch(&mut cursor, FetchLimits { max_records: 1, max_bytes: 1, ..LIMITS }).await?.pop();
         let record = record.filter(|record| record.offset == offset);
         record.and_then(|record| Some((Origin::of(&record, queue)?, record.timestamp))).ok_or_else(|| {

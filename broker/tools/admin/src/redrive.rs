@@ -160,8 +160,7 @@ impl Admin {
     pub(crate) async fn record_at(&self, topic: &str, partition: i32, offset: i64) -> Result<Option<ConsumedRecord>> {
         self.retrying(|| async {
             let next = BTreeMap::from([(partition, offset)]);
-            let mut cursor =
-                Cursor { topic: topic.to_owned(), topic_id: None, read_committed: false, next, end: BTreeMap::new() };
+            let mut cursor = Cursor { topic: topic.to_owned(), next, ..Cursor::default() };
             let mut records = self.fetch(&mut cursor, FetchLimits { max_records: 1, max_bytes: 1, ..LIMITS }).await?;
             if cursor.next.get(&partition) == Some(&offset) {
                 let about = format!("offset {offset} of partition {topic}-{partition}");

@@ -12,6 +12,7 @@ mod json_input;
 pub(crate) mod lines;
 pub(crate) mod marks;
 mod matching;
+mod open_transactions;
 pub(crate) mod produce;
 mod resend;
 mod show;

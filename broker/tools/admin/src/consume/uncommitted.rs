@@ -152,8 +152,7 @@ impl Admin {
             if next.is_empty() {
                 return;
             }
-            let cursor =
-                Cursor { topic: topic.to_owned(), topic_id: None, read_committed: true, next, end: BTreeMap::new() };
+            let cursor = Cursor { topic: topic.to_owned(), read_committed: true, next, ..Cursor::default() };
             let Ok(responses) = self.fetch_from_leaders(&cursor, limits, None, &mut None).await else { return };
             let mut asked = std::mem::take(&mut wanted);
             for data in responses {

@@ -55,7 +55,7 @@ pub struct Consume {
     /// Stop after printing this many records.
     #[arg(long, short = 'n', aliases = ["num", "max-messages"], value_name = "N")]
     count: Option<usize>,
-    /// Stop at the end of the topic instead of waiting for new records.
+    /// Stop at the end of the topic instead of waiting for new records. Fails if a transaction stays open for --wait.
     #[arg(long, short)]
     exit: bool,
     /// Stop when no record, or no match of a filter, arrives for this long. Fails if --count was not reached.
@@ -67,9 +67,12 @@ pub struct Consume {
     /// Join the group, and share the partitions with its other members.
     #[arg(long, requires = "group", conflicts_with_all = ["until", "partitions"])]
     join: bool,
-    /// Skip aborted transactions and stop before open ones, instead of marking their records.
+    /// Skip aborted transactions, and wait for open ones. This is the default.
     #[arg(long)]
     read_committed: bool,
+    /// Also print the records of aborted and open transactions, and mark them.
+    #[arg(long, conflicts_with = "read_committed")]
+    read_uncommitted: bool,
     /// Output per record: %v value, %k key, %h headers, %t topic, %p partition, %o offset, %d timestamp.
     #[arg(long, short, default_value = r"%v\n", value_parser = Format::parse)]
     format: Format,
@@ -119,7 +122,8 @@ impl Consume {
             from: self.offset,
             until: self.until,
             stops_at_end: self.exit || self.until.is_some(),
-            read_committed: self.read_committed,
+            read_committed: !self.read_uncommitted,
+            transaction_wait: args.retry(),
             group: self.group.as_deref(),
             joins: self.join,
         };
@@ -199,6 +203,9 @@ impl Consume {
                 last_record = Instant::now();
             } else if sources.is_finished() || output::is_reader_gone() {
                 break;
+            } else if sources.is_held_back() && sources.stops_at_end() {
+                sources.check_transactions()?;
+                sleep(FETCH_WAIT).await;
             } else if topics.is_empty() || (topics.len() > 1 && !sources.stops_at_end()) {
                 sleep(began.elapsed().clamp(FETCH_WAIT / 2, 4 * FETCH_WAIT)).await;
             }

@@ -14,6 +14,7 @@ use goatq_admin::{Admin, AdminError, ErrorKind};
 use regex::RegexSet;
 use tokio::time::{Instant, sleep_until};
 
+use super::open_transactions::OpenTransactions;
 use crate::exit::usage;
 
 /// How often a command that waits for records looks for new topics and partitions.
@@ -28,6 +29,8 @@ pub(super) struct Selection<'a> {
     pub(super) until: Option<Position>,
     pub(super) stops_at_end: bool,
     pub(super) read_committed: bool,
+    /// How long a command that stops at the end waits for an open transaction.
+    pub(super) transaction_wait: Duration,
     pub(super) group: Option<&'a str>,
     pub(super) joins: bool,
 }
@@ -41,6 +44,7 @@ struct Source {
     plan: Option<ResetPlan>,
     /// What the command has committed as a member.
     committed: BTreeMap<i32, i64>,
+    transactions: OpenTransactions,
 }
 
 pub(super) struct Sources<'a> {
@@ -105,6 +109,16 @@ impl<'a> Sources<'a> {
         self.open.values().all(|source| source.cursor.at_end())
     }
 
+    pub(super) fn is_held_back(&self) -> bool {
+        self.open.values().any(|source| !source.transactions.is_empty())
+    }
+
+    /// Fails if an open transaction has held the command back for too long.
+    pub(super) fn check_transactions(&self) -> anyhow::Result<()> {
+        let limit = self.selection.transaction_wait;
+        self.open.iter().try_for_each(|(topic, source)| source.transactions.check(topic, limit))
+    }
+
     fn is_at_end(&self) -> bool {
         self.stops_at_end() && self.open.values().all(|source| source.cursor.next.is_empty())
     }
@@ -160,28 +174,35 @@ impl<'a> Sources<'a> {
         Ok(())
     }
 
+    /// Positions a cursor, and finds where it ends. Only a start that counts from the end heeds open transactions:
+    /// any other position may lie behind one.
+    async fn seek(&self, topic: &Topic, partitions: &[i32], from: Position) -> anyhow::Result<Source> {
+        let Selection { read_committed, until, .. } = self.selection;
+        let starts_stable = read_committed && matches!(from, Position::End | Position::Shift(_));
+        let mut cursor = self.admin.seek(&topic.name, partitions, from, starts_stable).await?;
+        cursor.topic_id = Some(topic.id.clone());
+        cursor.read_committed = read_committed;
+        let ends = match until.or(starts_stable.then_some(Position::End)) {
+            Some(end) => self.admin.seek(&topic.name, partitions, end, false).await?.next,
+            None => cursor.end.clone(),
+        };
+        Ok(Source { cursor, ends, plan: None, committed: BTreeMap::new(), transactions: OpenTransactions::default() })
+    }
+
     async fn open_topic(&self, topic: &Topic, from: Position) -> anyhow::Result<Source> {
-        let Topic { name: topic, id, .. } = topic;
-        let Selection { partitions, read_committed, until, group, .. } = self.selection;
-        let mut cursor = self.admin.seek(topic, partitions, from, read_committed).await?;
-        cursor.topic_id = Some(id.clone());
-        let mut plan = None;
-        if let Some(group) = group {
-            let selection =
-                TopicSelection { topic: topic.to_owned(), partitions: cursor.next.keys().copied().collect() };
-            let plan = plan.insert(self.admin.plan_reset(group, &[selection], Position::Start).await?);
+        let mut source = self.seek(topic, self.selection.partitions, from).await?;
+        if let Some(group) = self.selection.group {
+            let next = &mut source.cursor.next;
+            let selection = TopicSelection { topic: topic.name.clone(), partitions: next.keys().copied().collect() };
+            let plan = source.plan.insert(self.admin.plan_reset(group, &[selection], Position::Start).await?);
             ensure!(plan.group_type != GroupType::Share, "{group} is a share group; consume without --group");
             ensure!(
                 plan.members == 0,
                 "group {group} has active members; stop them, pass --join, or consume without --group"
             );
-            cursor.next.extend(plan.changes.iter().filter_map(|change| Some((change.partition, change.from?))));
+            next.extend(plan.changes.iter().filter_map(|change| Some((change.partition, change.from?))));
         }
-        let ends = match until {
-            Some(until) => self.admin.seek(topic, partitions, until, read_committed).await?.next,
-            None => cursor.end.clone(),
-        };
-        Ok(Source { cursor, ends, plan, committed: BTreeMap::new() })
+        Ok(source)
     }
 
     /// Ends when a heartbeat is due, which is never for a command that has not joined.
@@ -222,25 +243,21 @@ impl<'a> Sources<'a> {
             return Ok(());
         }
         let committed = membership.committed(self.admin).await?;
+        let assignment = membership.assignment.clone();
         let mut earlier = std::mem::take(&mut self.open);
         self.assignment.clear();
         for topic in &self.topics {
-            let Some((id, assigned)) = topic.id.parse().ok().and_then(|id| membership.assignment.get_key_value(&id))
-            else {
+            let Some((id, assigned)) = topic.id.parse().ok().and_then(|id| assignment.get_key_value(&id)) else {
                 continue;
             };
-            let (partitions, Selection { from, read_committed, .. }) =
-                (Vec::from_iter(assigned.clone()), &self.selection);
-            let mut cursor = self.admin.seek(&topic.name, &partitions, *from, *read_committed).await?;
-            cursor.topic_id = Some(topic.id.clone());
+            let mut source = self.seek(topic, &Vec::from_iter(assigned.clone()), self.selection.from).await?;
             let own = earlier.remove(&topic.name).map(|source| source.cursor.next).unwrap_or_default();
             let first_count = self.first_partitions.get(&topic.id).copied().unwrap_or(0);
-            for (partition, next) in &mut cursor.next {
+            for (partition, next) in &mut source.cursor.next {
                 let start = if (*partition as usize) < first_count { *next } else { 0 };
                 *next = *own.get(partition).or(committed.get(&(topic.name.clone(), *partition))).unwrap_or(&start);
             }
-            let ends = cursor.end.clone();
-            self.open.insert(topic.name.clone(), Source { cursor, ends, plan: None, committed: BTreeMap::new() });
+            self.open.insert(topic.name.clone(), source);
             self.assignment.insert(*id, assigned.clone());
         }
         Ok(())
@@ -269,7 +286,9 @@ impl<'a> Sources<'a> {
 
     /// Commits what was fetched from a topic, and drops its finished partitions.
     pub(super) async fn commit(&mut self, topic: &str) -> anyhow::Result<()> {
-        let Some(Source { cursor, ends, plan, committed }) = self.open.get_mut(topic) else { return Ok(()) };
+        let Some(Source { cursor, ends, plan, committed, transactions }) = self.open.get_mut(topic) else {
+            return Ok(());
+        };
         if let Some(plan) = plan {
             let mut has_advanced = false;
             for change in &mut plan.changes {
@@ -287,8 +306,13 @@ impl<'a> Sources<'a> {
             committed.clone_from(&cursor.next);
         }
         if self.selection.stops_at_end {
-            cursor.next.retain(|partition, next| Some(&*next) < ends.get(partition).min(cursor.end.get(partition)));
+            // An unclean election can shorten a log.
+            let high_watermark = |partition: &i32| cursor.high_watermarks.get(partition).unwrap_or(&i64::MAX);
+            cursor
+                .next
+                .retain(|partition, next| Some(&*next) < ends.get(partition).min(Some(high_watermark(partition))));
         }
+        transactions.update(cursor);
         Ok(())
     }
 

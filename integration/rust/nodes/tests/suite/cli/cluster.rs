@@ -143,7 +143,7 @@ fn only_hanging_transactions_are_aborted() {
     cli.ok(&format!("{skip} -y"));
     cli.shows(DOCTOR, "t-0 at offset 0 Run `goatq cluster abort-transactions t`");
     cli.fails("cluster abort-transactions t", 2, "--yes");
-    assert_eq!(cli.ok("topic consume t -e --read-committed"), "");
+    cli.fails("topic consume t -e --wait 1s", 1, "offset 0 of t-0 is still open");
     cli.ok("cluster abort-transactions t -y");
     assert_eq!(cli.ok("topic consume t -e --read-committed"), "blocked\n");
 }

@@ -101,15 +101,24 @@ fn keys_map_to_the_same_partitions_as_in_other_clients() {
 }
 
 #[test]
-fn read_committed_hides_aborted_and_open_transactions() {
+fn consume_skips_aborted_transactions_and_waits_for_open_ones() {
     let (node, cli) = start();
     cli.ok("topic create t -c retention.ms=-1");
     open_transaction(&node, "t", "aborted").abort_transaction(CLIENT_TIMEOUT).unwrap();
     open_transaction(&node, "t", "committed").commit_transaction(CLIENT_TIMEOUT).unwrap();
     cli.shows("topic consume t -e --read-committed", "committed");
-    let _open = open_transaction(&node, "t", "open");
-    assert_eq!(cli.ok("topic consume t -e --read-committed"), "committed\n");
-    assert_eq!(cli.ok("topic consume t -e"), "aborted\ncommitted\nopen\n");
+    let open = open_transaction(&node, "t", "open");
+    cli.ok("topic produce t --value later");
+    assert_eq!(cli.ok("topic consume t -e --read-uncommitted"), "aborted\ncommitted\nopen\nlater\n");
+    for flags in ["-e", "--until 6", "-e -o 5", "-e -o end", "-e -g billing --join"] {
+        cli.fails(&format!("topic consume t {flags} --wait 1s"), 1, "offset 4 of t-0 is still open");
+    }
+    let waiting =
+        ["-e --wait 10m", "-n 3", "-e -o 5 --wait 10m"].map(|it| cli.spawn(&format!("topic consume t {it}"), &[]));
+    waiting.iter().for_each(|it| it.prints("waiting for the open transaction at offset 4 of t-0"));
+    open.commit_transaction(CLIENT_TIMEOUT).unwrap();
+    let records = waiting.map(|it| it.ends_with(0).lines().filter(|it| !it.contains("warning")).collect::<String>());
+    assert_eq!(records, ["committedopenlater", "committedopenlater", "later"]);
 }
 
 #[test]

@@ -25,15 +25,18 @@ fn consume_marks_them_without_changing_what_programs_read() {
     cli.ok("topic produce t --value later");
     let aborted = format!("goatq: warning: offset 0 of t-0 {ABORTED}\n");
     let warnings = format!("{aborted}goatq: warning: offset 5 of t-0 {PENDING}\n");
-    assert_eq!(cli.both("topic consume t -e"), ("undone\ndone\nplain\nopen\nlater\n".to_owned(), warnings));
+    assert_eq!(
+        cli.both("topic consume --read-uncommitted t -e"),
+        ("undone\ndone\nplain\nopen\nlater\n".to_owned(), warnings)
+    );
     // These end before the markers.
-    assert_eq!(cli.both("topic consume t -o 2 -n 1"), ("done\n".to_owned(), String::new()));
+    assert_eq!(cli.both("topic consume --read-uncommitted t -o 2 -n 1"), ("done\n".to_owned(), String::new()));
     let json = r#"{"partition":0,"offset":0,"timestamp":1000,"key":null,"value":"undone","headers":[]}"#;
-    assert_eq!(cli.both("topic consume t -n 1 --json"), (format!("{json}\n"), aborted));
-    assert_eq!(cli.both("topic consume t -e --contains plain").1, "");
-    assert_eq!(cli.both("topic consume t -e --read-committed"), ("done\nplain\n".to_owned(), String::new()));
+    assert_eq!(cli.both("topic consume --read-uncommitted t -n 1 --json"), (format!("{json}\n"), aborted));
+    assert_eq!(cli.both("topic consume --read-uncommitted t -e --contains plain").1, "");
+    assert_eq!(cli.both("topic consume t --until 5"), ("done\nplain\n".to_owned(), String::new()));
     let screen = "[aborted] undone\r\ndone\r\nplain\r\n[pending] open\r\nlater\r\n";
-    assert_eq!(converse(&cli, "topic consume t -e", &[]), (0, screen.to_owned()));
+    assert_eq!(converse(&cli, "topic consume --read-uncommitted t -e", &[]), (0, screen.to_owned()));
 
     let segment = node.data().join("t-0/00000000000000000000.log");
     let (dump, notes) = Cli { flags: String::new() }.both(&format!("log dump --records {}", segment.display()));
@@ -55,7 +58,7 @@ fn a_long_transaction_has_few_warnings() {
     }
     producer.flush(CLIENT_TIMEOUT).and_then(|()| producer.abort_transaction(CLIENT_TIMEOUT)).unwrap();
     cli.shows("transaction list", "long CompleteAbort");
-    let (offsets, warnings) = cli.both(r"topic consume t -e -f %o\n");
+    let (offsets, warnings) = cli.both(r"topic consume --read-uncommitted t -e -f %o\n");
     assert_eq!(offsets, numbers(0..21));
     assert_eq!(warnings.matches(ABORTED).count(), 10, "{warnings}");
     assert!(warnings.ends_with("further aborted records follow without a warning\n"), "{warnings}");
