@@ -42,31 +42,23 @@ impl Cleanup {
             return None;
         }
         let next = offset.saturating_add(1);
-        Some(Tail { limit: self.retention_bytes?, compacts: self.compacts, next, ..Tail::default() })
+        Some(Tail { limit: self.retention_bytes?, next, bytes: 0 })
     }
 }
 
 /// The batches after a record. Retention by size deletes a segment only if `retention.bytes` follow it, so a tail of
 /// that size is its evidence, whatever the segments' sizes. Fetching the batches also counts those in an object store.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Copy)]
 pub(super) struct Tail {
     limit: u64,
-    compacts: bool,
     /// The offset after the last counted batch.
     next: i64,
     bytes: u64,
-    /// Whether an offset has no record.
-    has_holes: bool,
 }
 
 impl Tail {
     pub(super) fn is_large(&self) -> bool {
         self.bytes >= self.limit
-    }
-
-    /// Compaction may have shrunk the tail since the deletion. By default, a cleaner runs when half of a log is new.
-    pub(super) fn is_large_by_estimate(&self) -> bool {
-        self.compacts && self.has_holes && self.bytes >= self.limit / 2
     }
 
     /// Counts the batches at these offsets, until the limit is reached.
@@ -87,7 +79,6 @@ impl Tail {
             return;
         }
         self.bytes = self.bytes.saturating_add(batch.size() as u64);
-        self.has_holes |= header.next_offset().saturating_sub(self.next) > header.record_count.into();
         self.next = header.next_offset();
     }
 }

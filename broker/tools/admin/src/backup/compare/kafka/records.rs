@@ -23,7 +23,8 @@ pub(super) const MAX_KEYS: usize = 1_000_000;
 const MAX_CATCH_UPS: usize = 8;
 
 const RETENTION: &str = "records that one side has deleted from the start of its log";
-const SIZE_ESTIMATE: &str = "records that retention.bytes has deleted, judging by the estimated size before compaction";
+/// Compaction may have shrunk a log since `retention.bytes` deleted from it, so its size is no evidence either way.
+const UNDECIDED: &str = "retention.bytes may have deleted them before a compaction; check whether you need those keys";
 const REWRITTEN: &str = "keys that were written again after the compared offsets";
 const KEYLESS: &str = "records without a key, which compaction removes";
 const OPEN_TRANSACTION: &str = "records behind an open transaction";
@@ -305,14 +306,14 @@ impl<L: Log> Partition<'_, L> {
         Ok(())
     }
 
-    /// Returns the reason to skip the records up to `offset`, which the copy has deleted before they expired.
-    async fn explain_deletion(&self, offset: i64) -> Result<Option<&'static str>> {
+    /// Returns whether retention explains the records up to `offset`, which the copy has deleted before they expired.
+    async fn explains_deletion(&self, offset: i64) -> Result<bool> {
         // A mirror repeats the source's deletions, also of records that were read a moment ago.
         let source_has_deleted = async || Result::<_>::Ok(offset < self.source.log.offset(Bound::Start).await?);
         if source_has_deleted().await? {
-            return Ok(Some(RETENTION));
+            return Ok(true);
         }
-        let Some(mut tail) = self.rules.cleanup.tail_after(offset) else { return Ok(None) };
+        let Some(mut tail) = self.rules.cleanup.tail_after(offset) else { return Ok(false) };
         let mut in_source = tail;
         self.measure(&mut tail, offset).await?;
         if self.rules.cleanup.compacts && !tail.is_large() {
@@ -320,10 +321,7 @@ impl<L: Log> Partition<'_, L> {
             in_source.read(self.source.log, offset..self.source.served(self.end)).await?;
         }
         // Such a deletion may also have shortened the tail while it was measured.
-        if tail.is_large() || in_source.is_large() || source_has_deleted().await? {
-            return Ok(Some(RETENTION));
-        }
-        Ok(tail.is_large_by_estimate().then_some(SIZE_ESTIMATE))
+        Ok(tail.is_large() || in_source.is_large() || source_has_deleted().await?)
     }
 
     /// Counts the batches after `offset`: the source's up to the copy's start, and then the copy's.
@@ -386,10 +384,13 @@ impl<L: Log> Partition<'_, L> {
         outcome.differences.extend(records.texts("record"));
         outcome.differences.extend(last_values.texts("last value"));
         if let Some(last) = deleted.last() {
-            if let Some(reason) = self.explain_deletion(last).await? {
-                outcome.skipped.insert(reason);
+            if self.explains_deletion(last).await? {
+                outcome.skipped.insert(RETENTION);
             } else {
-                let start = format!("the log starts at offset {}", self.copy.start.get());
+                let mut start = format!("the log starts at offset {}", self.copy.start.get());
+                if self.rules.cleanup.compacts && self.rules.cleanup.tail_after(last).is_some() {
+                    start = format!("{start}: {UNDECIDED}");
+                }
                 outcome.differences.push(Pair { source: deleted.text("record"), copy: Some(start) });
             }
         }

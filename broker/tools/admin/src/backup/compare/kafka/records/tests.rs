@@ -214,11 +214,10 @@ fn a_size_limit_excuses_only_records_that_so_many_bytes_follow() {
     let both = &with(Cleanup { compacts: true, ..two });
     check_dense(both, "a=1 b=1 b=2", "x - b=2", &[]);
     assert_eq!(run(both, "a=1 b=1 b=2", "x - b=2", 1).skipped, [RETENTION].into());
-    // However many offsets are empty, a log under half of the limit is no evidence.
-    let larger = &with(Cleanup { retention_bytes: Some(2 * BATCH_BYTES + 2), ..both.cleanup });
-    check_dense(larger, "a=1 - - - - - b=2", "x - - - - - b=2", &[FIRST_IS_DELETED]);
-    assert_eq!(run(both, "a=1 - b=2", "x - b=2", 1).skipped, [SIZE_ESTIMATE].into());
-    check_dense(both, "a=1 b=2", "x b=2", &[FIRST_IS_DELETED]);
+    // A compacted log below the limit is no evidence.
+    let undecided = format!("{FIRST_IS_DELETED}: {UNDECIDED}");
+    check_dense(both, "a=1 - b=2", "x - b=2", &[&undecided]);
+    check_dense(both, "a=1 b=2", "x b=2", &[&undecided]);
     check_dense(&with(two), "a=1 - b=2", "x - b=2", &[FIRST_IS_DELETED]);
     check_dense(
         &with(Cleanup { deletes: false, compacts: true, ..two }),
