@@ -171,12 +171,9 @@ def test_an_upgrade_saves_data_in_tmp(machine: Machine) -> None:
     machine.run("goatq cluster doctor --ignore replication-factor")
     assert WARNING not in machine.log()
 
-    # The new release starts on such directories too, and warns.
+    # The new release refuses to begin in such directories.
     machine.write(CONFIG, settings)
     machine.run("systemctl restart goatq")
-    machine.wait_for_node()
-    machine.wait_for_log(WARNING)
-    for report in (machine.log(), " ".join(machine.run("goatq cluster doctor", status=7).split())):
-        assert [key for key, path in TEMPORARY.items() if f"{path} ({key})" not in report] == []
+    machine.wait_for_log("systemd would delete")
     machine.run("systemctl stop goatq")
-    assert machine.run("find /tmp /var/tmp -name meta.properties") == ""
+    assert [key for key, path in TEMPORARY.items() if f"{path} ({key})" not in machine.log()] == []

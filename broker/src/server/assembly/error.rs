@@ -21,6 +21,12 @@ pub enum StartError {
     /// A directory cannot be used.
     #[error(transparent)]
     LogDir(#[from] LogDirError),
+    /// These directories, which have no data yet, would not outlast the process.
+    #[error(
+        "systemd would delete {0} whenever the node stops, because its unit has PrivateTmp. Keep data outside /tmp \
+         and /var/tmp, such as in /var/lib/goatq"
+    )]
+    PrivateTmp(String),
     /// The controller did not start.
     #[error(transparent)]
     Controller(#[from] goatq_controller::service::StartError),

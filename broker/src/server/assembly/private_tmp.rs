@@ -5,26 +5,47 @@ use std::path::{Path, PathBuf};
 use goatq_config::LiveConfig;
 use goatq_runtime::telemetry::health::Problem;
 
+use super::error::StartError;
+
 /// Starts the name of the folder that systemd creates for a service, and mounts on `/tmp` or `/var/tmp`.
 const PRIVATE_FOLDER: &str = "/systemd-private-";
+const TIERED_STORAGE: &str = "remote.log.storage.url";
+
+/// Returns the `mountinfo` file, if the process has a private folder. Only Linux has the file, and systemd.
+fn private_mounts() -> Option<String> {
+    std::fs::read_to_string("/proc/self/mountinfo").ok().filter(|mounts| mounts.contains(PRIVATE_FOLDER))
+}
+
+/// Refuses such a directory, unless it already has data that the operator must first move. Blocks.
+pub(super) fn refuse_new(live: &LiveConfig) -> Result<(), StartError> {
+    let Some(mounts) = private_mounts() else { return Ok(()) };
+    let mut temporary = data_dirs(live);
+    // The directory of tiered storage may hang, so its links are not followed.
+    temporary
+        .retain(|(key, dir)| is_private(&mounts, &if *key == TIERED_STORAGE { dir.clone() } else { resolve(dir) }));
+    let has_data = |(_, dir): &(_, PathBuf)| dir.read_dir().is_ok_and(|mut entries| entries.next().is_some());
+    if temporary.is_empty() || temporary.iter().any(has_data) {
+        return Ok(());
+    }
+    Err(StartError::PrivateTmp(names(&temporary)))
+}
+
+fn names(dirs: &[(&str, PathBuf)]) -> String {
+    Vec::from_iter(dirs.iter().map(|(key, dir)| format!("{} ({key})", dir.display()))).join(", ")
+}
 
 /// Returns a problem if the node has such directories. Blocks.
 pub(super) fn problems(live: &LiveConfig) -> Vec<Problem> {
-    // Only Linux has the file, and systemd.
-    let mounts = std::fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
-    if !mounts.contains(PRIVATE_FOLDER) {
-        return Vec::new();
-    }
+    let Some(mounts) = private_mounts() else { return Vec::new() };
     let mut temporary = data_dirs(live);
     temporary.retain(|(_, dir)| is_private(&mounts, &resolve(dir)));
     if temporary.is_empty() {
         return Vec::new();
     }
-    let names: Vec<_> = temporary.iter().map(|(key, dir)| format!("{} ({key})", dir.display())).collect();
     vec![Problem::degraded(format!(
         "data in a temporary directory: systemd deletes {} whenever node {} stops, because its unit has PrivateTmp. \
          Do not restart the node before you have followed \"Move data out of /tmp\" in docs/operate/production.md",
-        names.join(", "),
+        names(&temporary),
         live.current().identity.node_id
     ))]
 }
@@ -36,7 +57,7 @@ fn data_dirs(live: &LiveConfig) -> Vec<(&'static str, PathBuf)> {
     let others = [
         ("metadata.log.dir", Some(config.log.metadata_dir.as_path())),
         ("log.journal.dir", config.log.journal_dir.as_deref()),
-        ("remote.log.storage.url", store.as_ref().and_then(|store| store.directory())),
+        (TIERED_STORAGE, store.as_ref().and_then(|store| store.directory())),
     ];
     let mut dirs: Vec<_> = config.log.dirs.iter().map(|dir| ("log.dirs", dir.clone())).collect();
     for (key, dir) in others {

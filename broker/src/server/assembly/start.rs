@@ -560,6 +560,10 @@ async fn open_directories(
         let known = starting.offload.run(move || configured_or_known_cluster(&*disk, &config)).await?;
         known.ok_or_else(|| StartError::NoClusterId(entropy.uuid()))?;
     }
+    if starting.offload == Offload::Threads {
+        let live = starting.config.clone();
+        starting.offload.run(move || super::private_tmp::refuse_new(&live)).await?;
+    }
     let openers = recovery_thread_count(&config, starting.offload);
     let live = starting.config.clone();
     let dirs = starting.offload.run(move || open_dirs(&disk, &live, openers, &mut entropy)).await?;
