@@ -273,6 +273,9 @@ networkPolicy:
   enabled: true
   # Labels of other namespaces that may reach the client, HTTP, registry and SQS ports, as the release's own may.
   allowedNamespaceLabels: {}
+  # Labels of Prometheus's namespace, such as kubernetes.io/metadata.name: monitoring. A ServiceMonitor opens the HTTP
+  # port to it, or to all namespaces if this is empty. Required if that port has a console without a login.
+  metricsNamespaceLabels: {}
 
 serviceAccount:
   create: true

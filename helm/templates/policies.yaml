@@ -63,8 +63,14 @@ spec:
         - { port: sqs, protocol: TCP }
         {{- end }}
     {{- if .Values.metrics.serviceMonitor.enabled }}
+    {{- with .Values.networkPolicy.metricsNamespaceLabels }}
+    - from:
+        - namespaceSelector:
+            matchLabels: {{- toYaml . | nindent 14 }}
+    {{- else }}
     # Prometheus may run anywhere in the cluster.
     - from: [{ namespaceSelector: {} }]
+    {{- end }}
       ports:
         - { port: http, protocol: TCP }
     {{- end }}

@@ -61,6 +61,9 @@ def test_objects_match_the_kubernetes_schemas(values):
         (r"config.controlled\.shutdown\.max\.wait\.ms=900000", "set rollingRestart.maxWaitSeconds"),
         ("rollingRestart.maxWaitSeconds=10", "at least dnsCacheSeconds"),
         ("controller.livenessProbe.successThreshold=2", "to be 1"),
+        ("metrics.serviceMonitor.enabled=true,console.enabled=true", "metricsNamespaceLabels"),
+        (r"metrics.serviceMonitor.enabled=true,controller.config.console\.enable=true", "metricsNamespaceLabels"),
+        ("metrics.serviceMonitor.enabled=true,existingConfigmap=mine", "metricsNamespaceLabels"),
         ("backup.enabled=true", "needs backup.location"),
         ("externalAccess.enabled=true", "0 addresses for 1 pods"),
     ],
@@ -156,6 +159,20 @@ def test_clients_reach_an_api_on_the_brokers(value: str, name: str, key: str) ->
     assert {"port": name, "protocol": "TCP"} in clients["ports"]
     assert key not in properties(objects)
     assert name not in json.dumps([others, container(objects)["ports"]])
+
+
+@pytest.mark.parametrize(
+    ("settings", "selector"),
+    [
+        ("console.enabled=false", {}),
+        ("console.enabled=true,listeners.client.protocol=SASL_SSL", {}),
+        ("console.enabled=true,networkPolicy.metricsNamespaceLabels.team=ops", {"matchLabels": {"team": "ops"}}),
+    ],
+)
+def test_a_service_monitor_opens_no_anonymous_console_to_all_namespaces(settings, selector):
+    objects = render(f"--set=metrics.serviceMonitor.enabled=true,{settings}")
+    rule = objects["NetworkPolicy/goatq"]["spec"]["ingress"][1]
+    assert rule == {"from": [{"namespaceSelector": selector}], "ports": [{"port": "http", "protocol": "TCP"}]}
 
 
 def upgrade(tmp_path, before, after, ready=3):

@@ -15,6 +15,7 @@ externalAccess:
 sasl: { enabledMechanisms: "plain,scram-sha-256", client: { users: [web.app, batch], passwords: "one,two" } }
 http: { tls: true }
 console: { enabled: true }
+networkPolicy: { metricsNamespaceLabels: { kubernetes.io/metadata.name: monitoring } }
 metrics:
   serviceMonitor: { enabled: true, clientMetrics: true, strimziLabels: true }
   prometheusRule: { enabled: true, runbookUrl: "https://docs.example/runbook", disabled: [GoatQDiskLow] }
