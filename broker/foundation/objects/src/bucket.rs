@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::stream::{BoxStream, try_unfold};
 use futures_util::{FutureExt, StreamExt, TryStreamExt};
-use object_store::{GetOptions, MultipartUpload, ObjectStore, ObjectStoreExt};
+use object_store::{GetOptions, MultipartUpload, ObjectStore, ObjectStoreExt, PutPayload};
 use tokio::runtime::Handle;
 
 use super::settings::Secrets;
@@ -81,6 +81,7 @@ impl Bucket {
         if !self.is_directory() {
             return self.request(key, self.store.put_multipart(key)).await;
         }
+        self.request(key, self.protect(key)).await?;
         // The client creates the file on the calling thread.
         let store = self.store.clone();
         let location = key.clone();
@@ -124,7 +125,24 @@ impl Bucket {
 
     /// Creates or replaces an object atomically.
     pub async fn put(&self, key: &Key, bytes: Bytes) -> Result<()> {
-        self.transfer(key, bytes.len(), self.store.put(key, bytes.into())).await.map(drop)
+        self.put_payload(key, bytes.into()).await
+    }
+
+    pub(super) async fn put_payload(&self, key: &Key, payload: PutPayload) -> Result<()> {
+        let bytes = payload.content_length();
+        let put = async {
+            self.protect(key).await?;
+            self.store.put(key, payload).await
+        };
+        self.transfer(key, bytes, put).await.map(drop)
+    }
+
+    /// Keeps other local users from an object that a local store is about to get.
+    async fn protect(&self, key: &Key) -> object_store::Result<()> {
+        let Some(root) = self.directory.clone() else { return Ok(()) };
+        let key = key.clone();
+        let closed = tokio::task::spawn_blocking(move || directory::make_private(&root, &key)).await?;
+        closed.map_err(|error| object_store::Error::Generic { store: "directory", source: error.into() })
     }
 
     /// Reads a whole object of at most `max_bytes`.

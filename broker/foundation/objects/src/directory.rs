@@ -1,8 +1,10 @@
 //! A local directory as an object store.
 
+use std::fs::{DirBuilder, File, Permissions};
 use std::io::{self, ErrorKind};
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 
 use futures_util::stream::{BoxStream, iter, try_unfold};
 use futures_util::{StreamExt, TryStreamExt};
@@ -20,12 +22,34 @@ pub(super) fn open(path: &str) -> Result<(Arc<dyn ObjectStore>, PathBuf)> {
         let path = std::path::absolute(path)?;
         let missing = path.ancestors().take_while(|folder| !folder.exists()).count();
         std::fs::create_dir_all(&path)?;
-        path.ancestors().skip(1).take(missing).try_for_each(|parent| std::fs::File::open(parent)?.sync_all())?;
+        path.ancestors().skip(1).take(missing).try_for_each(|parent| File::open(parent)?.sync_all())?;
         path.canonicalize()
     };
     let root = create().map_err(|error| ObjectError::settings(format!("cannot create {path}: {error}")))?;
     let store = LocalFileSystem::new_with_prefix(&root).map_err(ObjectError::settings)?;
     Ok((Arc::new(store.with_fsync(true)), root))
+}
+
+/// Closes the top folder of `key` to other local users, and creates it if necessary. Blocks.
+///
+/// The client creates files that everyone can read. The root stays as it is, because other programs may share it.
+#[expect(clippy::disallowed_methods, reason = "the simulator passes in its own store")]
+pub(super) fn make_private(root: &Path, key: &Key) -> io::Result<()> {
+    static WARNING: Once = Once::new();
+    let Some((top, _)) = key.as_ref().split_once('/') else { return Ok(()) };
+    let folder = root.join(top);
+    let Some(found) = if_present(&folder, folder.metadata())? else {
+        DirBuilder::new().mode(0o770).recursive(true).create(&folder)?;
+        return File::open(root)?.sync_all();
+    };
+    let mode = found.permissions().mode();
+    // Some network and removable file systems have no modes. That must not end backups and tiering.
+    if mode & 0o007 != 0
+        && let Err(error) = std::fs::set_permissions(&folder, Permissions::from_mode(mode & !0o007))
+    {
+        WARNING.call_once(|| tracing::warn!(folder = %folder.display(), %error, "other local users can read the records in this folder"));
+    }
+    Ok(())
 }
 
 /// Lists the objects below `prefix`, one folder at a time.

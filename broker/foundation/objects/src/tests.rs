@@ -53,6 +53,24 @@ fn settings(url: &str, options: &[(&str, &str)]) -> Result<StoreSettings> {
 }
 
 #[tokio::test]
+async fn a_directory_closes_its_objects_to_other_users() {
+    use std::os::unix::fs::PermissionsExt;
+    let dir = tempfile::tempdir().unwrap();
+    let open = |path: &std::path::Path| std::fs::set_permissions(path, PermissionsExt::from_mode(0o755)).unwrap();
+    let others = |name: &str| dir.path().join(name).metadata().unwrap().permissions().mode() & 0o007;
+    open(dir.path());
+    let bucket = Bucket::open(&settings(&format!("file://{}", dir.path().display()), &[]).unwrap()).unwrap();
+    bucket.put(&Key::from("document/a"), Bytes::new()).await.unwrap();
+    upload(&bucket, &Key::from("small/a"), &[batch(0, 1)]).await.unwrap();
+    upload(&bucket, &Key::from("large/a"), &Vec::from_iter((0..90).map(|n| batch(n, 200_000)))).await.unwrap();
+    assert_eq!(["", "document", "small", "large"].map(others), [5, 0, 0, 0]);
+    // Release 0.8 left its folders open.
+    open(&dir.path().join("document"));
+    bucket.put(&Key::from("document/b"), Bytes::new()).await.unwrap();
+    assert_eq!(others("document"), 0);
+}
+
+#[tokio::test]
 async fn a_multipart_segment_reads_back_by_offset_and_time() {
     let dir = tempfile::tempdir().unwrap();
     let bucket = Bucket::open(&settings(&format!("file://{}/new dir/x", dir.path().display()), &[]).unwrap()).unwrap();

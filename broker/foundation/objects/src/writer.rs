@@ -178,7 +178,7 @@ impl SegmentWriter {
                 Err(error) => return Err(error),
             }
         } else {
-            bucket.transfer(key, part.content_length(), bucket.store.put(key, part)).await?;
+            bucket.put_payload(key, part).await?;
         }
         self.upload = None;
         SegmentReader::open(bucket, key.clone(), seal).await?;
