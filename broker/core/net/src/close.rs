@@ -26,6 +26,9 @@ pub enum CloseReason {
     /// The peer did not authenticate in time.
     #[error("SASL authentication did not complete within {0:?}")]
     SlowLogin(Duration),
+    /// The credential of the peer's session no longer exists.
+    #[error("its user or delegation token has been deleted")]
+    Revoked,
     /// The size prefix is invalid.
     #[error(transparent)]
     Frame(#[from] FrameError),
@@ -72,6 +75,7 @@ impl CloseReason {
             Self::Tls(_) => "tls",
             Self::NotProved(_) => "not_proved",
             Self::SlowLogin(_) => "slow_login",
+            Self::Revoked => "revoked",
             Self::Frame(FrameError::Http) => "http_on_kafka_port",
             Self::Frame(FrameError::Tls) => "tls_on_plain_port",
             Self::Frame(_) => "frame_size",

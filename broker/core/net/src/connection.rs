@@ -42,6 +42,8 @@ use window::Window;
 const BUSY_TICK: Duration = Duration::from_millis(500);
 /// How often an idle connection checks its deadlines.
 const IDLE_TICK: Duration = Duration::from_secs(15);
+/// How long the started requests of a revoked session get their responses. One of them may have deleted the user.
+const REVOCATION_GRACE: Duration = Duration::from_secs(2);
 
 /// Limits of one connection.
 #[derive(Debug, Clone)]
@@ -155,6 +157,15 @@ impl Connection {
         let mut tick_is_short = self.is_busy();
         let mut gathered = false;
         loop {
+            // Before a request starts or a response leaves. An idle connection gets here with its next tick.
+            if let Some(time) = self.info.login.revoked_at()
+                && !self.info.is_node()
+            {
+                if time.elapsed() >= REVOCATION_GRACE {
+                    return CloseReason::Revoked;
+                }
+                self.closing.get_or_insert(CloseReason::Revoked);
+            }
             while self.start_requests() {
                 tokio::task::yield_now().await;
             }

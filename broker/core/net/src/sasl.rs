@@ -276,7 +276,7 @@ impl SaslServer {
         let remaining = remaining_ms.map(|ms| Duration::from_millis(ms.unsigned_abs()));
         let lifetime = remaining.into_iter().chain(mechanism.max_session).min();
         let end = lifetime.map(|lifetime| self.clock.monotonic().saturating_add(lifetime));
-        if !connection.login.open_session(identity, mechanism.name(), end) {
+        if !connection.login.open_session(identity, mechanism.name(), end, &self.users.revocations) {
             return None;
         }
         self.metrics.network.listener(&connection.listener).logins.add(1);

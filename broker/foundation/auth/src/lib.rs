@@ -13,6 +13,7 @@ pub mod mechanisms;
 pub mod owners;
 pub mod pairs;
 pub mod quotas;
+pub mod revocations;
 pub mod scram;
 pub mod tls;
 pub mod tokens;

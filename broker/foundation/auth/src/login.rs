@@ -9,7 +9,9 @@ use std::time::Duration;
 
 use goatq_protocol::ApiKey;
 use parking_lot::Mutex;
+use tokio::time::Instant;
 
+use super::revocations::{Revocation, Revocations, StoredCredential};
 use super::users::{Exchange, Identity};
 
 /// Maximum request size in bytes before authentication: Kafka's `sasl.server.max.receive.size`.
@@ -27,6 +29,8 @@ pub struct Login {
     /// When the session ends on the monotonic clock. Zero while the peer authenticates, and after a failure.
     session_end_ms: AtomicU64,
     has_failed: AtomicBool,
+    /// Whether the session has a stored credential, so that other connections need no lock to find out.
+    is_revocable: AtomicBool,
     sasl: Mutex<SaslState>,
     /// The client used SaslHandshake v0, so its tokens have no request header.
     raw_tokens: AtomicBool,
@@ -38,6 +42,7 @@ struct SaslState {
     /// The mechanism of the first session.
     mechanism: Option<&'static str>,
     used_delegation_token: bool,
+    revocation: Option<Revocation>,
     next_reauthentication: Duration,
 }
 
@@ -51,6 +56,7 @@ impl Login {
             principal: if is_required { OnceLock::new() } else { Self::ANONYMOUS.to_owned().into() },
             session_end_ms: AtomicU64::new(if is_required { 0 } else { NEVER }),
             has_failed: AtomicBool::new(false),
+            is_revocable: AtomicBool::new(false),
             sasl: Mutex::default(),
             raw_tokens: AtomicBool::new(false),
         }
@@ -141,16 +147,32 @@ impl Login {
     }
 
     /// Opens a session until `end`. Returns `false` if an earlier session had another principal or mechanism.
-    pub fn open_session(&self, identity: &Identity, mechanism: &'static str, end: Option<Duration>) -> bool {
+    pub fn open_session(
+        &self,
+        identity: &Identity,
+        mechanism: &'static str,
+        end: Option<Duration>,
+        revocations: &Revocations,
+    ) -> bool {
         let mut sasl = self.sasl.lock();
         let principal = self.principal.get_or_init(|| identity.principal.clone());
         if *principal != identity.principal || *sasl.mechanism.get_or_insert(mechanism) != mechanism {
             return false;
         }
-        sasl.used_delegation_token = identity.is_delegated;
+        sasl.used_delegation_token = matches!(identity.stored, Some(StoredCredential::Token(_)));
+        sasl.revocation = identity.stored.clone().map(|credential| revocations.follow(credential));
+        self.is_revocable.store(sasl.revocation.is_some(), Ordering::Relaxed);
         let end_ms = end.and_then(|end| u64::try_from(end.as_millis()).ok());
         self.session_end_ms.store(end_ms.unwrap_or(NEVER), Ordering::Relaxed);
         true
+    }
+
+    /// Returns when this node learned that the session's SCRAM user or delegation token was deleted.
+    pub fn revoked_at(&self) -> Option<Instant> {
+        if !self.is_revocable.load(Ordering::Relaxed) {
+            return None;
+        }
+        self.sasl.lock().revocation.as_ref()?.time()
     }
 
     /// Returns the SASL mechanism, once the peer has authenticated by one.

@@ -24,6 +24,7 @@ use rand::rngs::StdRng;
 use super::Secret;
 use super::mechanisms::{EnabledMechanism, SaslConfig, Verifier};
 use super::pairs::{SALT_BYTES, paired_salt};
+use super::revocations::{Revocations, StoredCredential};
 use super::scram::{Challenge, Credential, Hash, ScramError, constant_time_eq};
 
 /// The error that a client with an invalid bearer token receives (RFC 7628).
@@ -73,12 +74,13 @@ pub struct Identity {
     pub(crate) principal: String,
     /// When the credential expires.
     pub expiry_ms: Option<i64>,
-    pub(crate) is_delegated: bool,
+    /// What ends the session when it is deleted.
+    pub(crate) stored: Option<StoredCredential>,
 }
 
 impl Identity {
     fn user(name: &str) -> Self {
-        Self { principal: format!("User:{name}"), expiry_ms: None, is_delegated: false }
+        Self { principal: format!("User:{name}"), expiry_ms: None, stored: None }
     }
 }
 
@@ -119,6 +121,7 @@ pub struct Users {
     pub config: SaslConfig,
     /// How long to delay the response after a failed authentication.
     pub failure_delay: Duration,
+    pub revocations: Revocations,
     /// Derives the salts of names that have no stored credential. Generated per process.
     key: hmac::Key,
     rng: Mutex<StdRng>,
@@ -128,7 +131,8 @@ impl Users {
     pub fn new(config: SaslConfig, failure_delay: Duration, mut rng: StdRng) -> Self {
         let mut secret = [0; 32];
         rng.fill_bytes(&mut secret);
-        Self { config, failure_delay, key: hmac::Key::new(hmac::HMAC_SHA256, &secret), rng: Mutex::new(rng) }
+        let key = hmac::Key::new(hmac::HMAC_SHA256, &secret);
+        Self { config, failure_delay, revocations: Revocations::default(), key, rng: Mutex::new(rng) }
     }
 
     /// Processes the client's next token. May block.
@@ -174,7 +178,8 @@ impl Users {
         let (_, response) = challenge.with_password(&BASE64.encode(config.hmac(&token.token_id))).finish(proof)?;
         let principal = token.owner.to_string();
         let expiry_ms = Some(token.expiry_timestamp_ms);
-        Ok(SaslStep::Complete(response.into(), Identity { principal, expiry_ms, is_delegated: true }))
+        let stored = Some(StoredCredential::Token(token.token_id.to_string()));
+        Ok(SaslStep::Complete(response.into(), Identity { principal, expiry_ms, stored }))
     }
 
     /// Whether the user has this password for one of the HTTP port's mechanisms.
@@ -234,7 +239,9 @@ fn scram_proof(challenge: &Challenge, node_user: Option<&(String, Secret)>, proo
         Some((user, Secret(password))) if user == challenge.user() => challenge.with_password(password).finish(proof),
         _ => Err(error),
     })?;
-    Ok(SaslStep::Complete(response.into(), Identity::user(&user)))
+    let is_node_user = node_user.is_some_and(|(name, _)| *name == user);
+    let stored = (!is_node_user).then(|| StoredCredential::User(user.clone()));
+    Ok(SaslStep::Complete(response.into(), Identity { stored, ..Identity::user(&user) }))
 }
 
 fn plain(exchange: &mut Exchange, users: &BTreeMap<String, Secret>, token: &[u8]) -> StepResult {

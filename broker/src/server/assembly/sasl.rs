@@ -1,4 +1,4 @@
-//! Loads the SASL settings, creates the bootstrap SCRAM users and deletes expired delegation tokens.
+//! Loads the SASL settings, creates the bootstrap SCRAM users, ends revoked sessions and deletes expired tokens.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,6 +10,7 @@ use goatq_auth::scram::Hash;
 use goatq_auth::users::{Users, resource};
 use goatq_config::LiveConfig;
 use goatq_config::settings::{ConfigErrors, Problem};
+use goatq_controller::Controller;
 use goatq_metadata::SubmitError;
 use goatq_metadata::decide::configs::IncrementalAlterConfigs;
 use goatq_metadata::decide::tokens::RemoveExpiredTokens;
@@ -42,8 +43,22 @@ pub(super) async fn load_users(
     Ok(Users::new(sasl, config.current().security.failure_delay, StdRng::from_seed(seed)))
 }
 
-/// Creates the bootstrap users and starts deleting expired tokens.
+/// Follows the controller's image, because no login uses a later one.
+async fn revoke_sessions(users: Arc<Users>, controller: Controller) {
+    let mut images = controller.watch();
+    loop {
+        users.revocations.update(tokio::time::Instant::now(), || controller.image());
+        tokio::select! {
+            biased;
+            changed = images.changed() => if changed.is_err() { return },
+            () = users.revocations.added() => {}
+        }
+    }
+}
+
+/// Creates the bootstrap users, and starts revoking sessions and deleting expired tokens.
 pub(super) async fn start(starting: &StartupContext, node: &Arc<Node>) -> Result<(), StartError> {
+    starting.spawn_until_cancelled(revoke_sessions(node.sasl.users.clone(), node.controller.clone()));
     for (user, passwords) in &node.sasl.users.config.bootstrap_users {
         while let Err(error) = create_user(node, user, passwords).await {
             let lacks_quorum =

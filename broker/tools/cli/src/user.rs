@@ -40,7 +40,7 @@ pub enum UserCommand {
     /// Replace a user's password.
     #[command(alias = "alter")]
     Update(Credentials),
-    /// Delete a user and revoke its access keys. Its ACLs, quotas and open connections remain.
+    /// Delete a user with its sessions, delegation tokens and access keys. Its ACLs and quotas remain.
     #[command(alias = "rm")]
     Delete {
         /// Name of the user.

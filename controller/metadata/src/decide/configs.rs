@@ -223,6 +223,7 @@ fn decide_each<C>(
         results.push((resource, decided.map(|new| records.extend(new))));
     }
     records.extend(clear_stale_elrs(cx, &records));
+    records.extend(super::tokens::on_config_changes(cx.image, &records));
     records.extend(super::syncs::on_config_changes(cx.image, cx.defaults, &records));
     if validate_only {
         records.clear();

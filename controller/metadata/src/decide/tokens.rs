@@ -1,9 +1,13 @@
 //! Delegation tokens (KIP-48): creation, renewal and expiry. The broker that takes a request supplies the time.
 
+use std::collections::BTreeSet;
+
 use bytestring::ByteString;
 use serde::{Deserialize, Serialize};
 
+use super::syncs::replayed;
 use super::{Command, Context, Decision};
+use crate::image::{ConfigKind, ConfigResource, MetadataImage};
 use crate::record::{DelegationTokenRecord, MetadataRecord, RemoveDelegationTokenRecord};
 
 /// Maximum tokens in a cluster.
@@ -116,6 +120,26 @@ impl Command for RemoveExpiredTokens {
         let records: Vec<_> = expired.take(MAX_REMOVALS).map(|token| removal(token)).collect();
         Decision { response: records.len(), records }
     }
+}
+
+/// Deletes the tokens of each user that loses its last SCRAM credential. A requester has the token's secret too.
+pub(super) fn on_config_changes(before: &MetadataImage, changes: &[MetadataRecord]) -> Vec<MetadataRecord> {
+    let user = |record: &MetadataRecord| match record {
+        MetadataRecord::Config(record) if record.resource_type == ConfigKind::ScramUser.id() => {
+            Some(ConfigResource { kind: ConfigKind::ScramUser, name: record.resource_name.to_string() })
+        }
+        _ => None,
+    };
+    let users = Vec::from_iter(changes.iter().filter_map(user));
+    if users.is_empty() {
+        return Vec::new();
+    }
+    let Some(after) = replayed(before, changes) else { return Vec::new() };
+    let deleted = users.iter().filter(|user| before.config(user).is_some() && after.config(user).is_none());
+    let principals: BTreeSet<_> = deleted.map(|user| format!("User:{}", user.name)).collect();
+    let tokens = before.delegation_tokens().values();
+    let revoked = tokens.filter(|token| principals.contains(&*token.owner) || principals.contains(&*token.requester));
+    revoked.map(|token| removal(token)).collect()
 }
 
 fn removal(token: &DelegationTokenRecord) -> MetadataRecord {

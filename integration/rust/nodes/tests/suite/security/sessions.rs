@@ -135,6 +135,27 @@ fn a_token_survives_a_restart_and_ends_at_its_expiry_time() {
 }
 
 #[test]
+fn deleting_a_user_ends_its_scram_sessions_and_its_tokens() {
+    let (_node, address) = start(&[TOKENS]);
+    let log_in_with = |options: &str| {
+        let mut peer = Peer::connect(address).unwrap();
+        scram(&mut peer, options).map(|_| peer)
+    };
+    let mut session = log_in_with("username=ada password=secret").unwrap();
+    let mut by_plain = logged_in(address, "ada");
+    let token = token_options(&create(&mut session, 600_000));
+    let mut by_token = log_in_with(&token).unwrap();
+    let mut other = log_in_with(&token_options(&create(&mut logged_in(address, "eve"), 600_000))).unwrap();
+
+    let deletions = vec![ScramCredentialDeletion { name: "ada".into(), mechanism: 2 }];
+    let request = AlterUserScramCredentialsRequest { deletions, upsertions: Vec::new() };
+    assert_eq!(by_plain.call(&request, 0).unwrap().results[0].error_code, 0);
+    wait_until(|| !is_served(&mut session) && !is_served(&mut by_token));
+    assert!(log_in_with(&token).is_err());
+    assert!(is_served(&mut by_plain) && is_served(&mut other));
+}
+
+#[test]
 fn tokens_need_format_level_2_and_are_in_snapshots() {
     let token = DelegationTokenRecord { token_id: "t".into(), renewers: vec!["User:a".into()], ..Default::default() };
     let (mut image, mut loaded) = (MetadataImage::default(), MetadataImage::default());
