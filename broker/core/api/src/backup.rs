@@ -80,7 +80,9 @@ async fn respond(cx: &RequestContext, body: Bytes, records: &mut Bytes) -> Resul
         }
         BackupCall::Record(record) => MirrorResponse::new(&Ok(node.submit(record).await?)),
         BackupCall::PreviewAccess(settings) => {
-            MirrorResponse::new(&Ok(settings::missing(node, settings, &BTreeSet::new()).0.access_changes()))
+            let checked = settings::require_authorizer(node, &settings);
+            let changes = checked.map(|()| settings::missing(node, settings, &BTreeSet::new()).0.access_changes());
+            MirrorResponse::new(&changes)
         }
         BackupCall::PreviewWarnings { settings, topics } => {
             MirrorResponse::new(&Ok(settings::missing(node, settings, &topics).1))

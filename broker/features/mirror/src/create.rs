@@ -31,6 +31,8 @@ const MAX_PROPERTIES: usize = 100;
 const MAX_VALUE_BYTES: usize = i16::MAX as usize;
 /// Most names in one message.
 const MAX_NAMES: usize = 50;
+const NO_AUTHORIZER: &str = "The source has ACLs, which this cluster would not enforce: every client could read the \
+    copies. Set authorizer.class.name on all nodes, or leave the ACLs out with --no-acls.";
 
 /// Checks the settings, and drops the client properties that do not concern security.
 pub(crate) fn validate(mirror: &mut MirrorRecord, config: &LiveConfig) -> Result<(), MirrorError> {
@@ -125,6 +127,12 @@ impl Mirrors {
             let mut plan = Box::pin(self.plan_topics(&link, &source, None)).await?;
             let pins: Vec<Pin> = std::mem::take(&mut plan.pins).into_values().collect();
             let mut survey = Box::pin(self.survey(&link, &source, plan)).await?;
+            if survey.acls > 0 && self.config.current().security.access.is_none() {
+                if !command.validate_only {
+                    return Err(MirrorError::invalid(NO_AUTHORIZER));
+                }
+                survey.blockers.push(NO_AUTHORIZER.to_owned());
+            }
             let handover = Box::pin(self.plan_rebuild(&link, &source, caller, &mut survey.warnings)).await?;
             if accepts_pins(&command.mirror) {
                 survey.warnings.extend(pins.iter().filter_map(Pin::risk));
@@ -158,7 +166,7 @@ impl Mirrors {
         survey.adopted_defaults = plan.adopted;
         survey.warnings.extend(plan.unbounded_growth);
         if command.validate_only && self.find(&command.mirror.name).is_err() {
-            survey.blockers = plan.risks;
+            survey.blockers.extend(plan.risks);
         } else {
             survey.warnings.extend(plan.risks);
         }
@@ -249,10 +257,6 @@ impl Mirrors {
             survey
                 .not_copied
                 .push(format!("{count} ACL(s) whose resource type or operation Apache Kafka does not have"));
-        }
-        if !found.acls.is_empty() && self.config.current().security.access.is_none() {
-            let note = "authorization: the ACLs have no effect until this cluster sets authorizer.class.name";
-            survey.not_copied.push(note.to_owned());
         }
         survey.access_changes.extend(steps.effects.iter().map(|(acl, add)| AccessChange::acl(acl, *add).to_string()));
         survey.warnings.extend(steps.notes);

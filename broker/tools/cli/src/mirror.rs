@@ -304,7 +304,7 @@ async fn create(client: &ClientArgs, admin: &Admin, arguments: &CreateArgs) -> a
             survey.groups.len(),
             survey.acls,
             survey.source_cluster_id.escape_debug(),
-            section("Settle these first, or accept them with --pin-defaults", &survey.blockers),
+            section("Settle these first, or accept differing defaults with --pin-defaults", &survey.blockers),
             section("Risks", &risks),
             section("Topics", &topics),
             if arguments.dry_run { access_section(&survey.access_changes, true) } else { String::new() },

@@ -45,6 +45,17 @@ pub(super) fn export(node: &Node) -> Settings {
     }
 }
 
+/// Refuses ACLs that would protect nothing. A restore asks before it copies a record.
+pub(super) fn require_authorizer(node: &Node, settings: &Settings) -> Result<(), MirrorError> {
+    if settings.acls.is_empty() || node.access.is_some() {
+        return Ok(());
+    }
+    Err(MirrorError::invalid(
+        "The backup has ACLs, which this cluster would not enforce: every client could read every topic. Set \
+         authorizer.class.name on all nodes, or leave the ACLs out with --skip acls.",
+    ))
+}
+
 /// Returns the settings that the cluster lacks, and a warning for everything else that differs. In a dry run, the
 /// `restored` topics need not exist.
 pub(super) fn missing(node: &Node, mut settings: Settings, restored: &BTreeSet<String>) -> (Settings, Vec<String>) {
@@ -86,9 +97,6 @@ pub(super) fn missing(node: &Node, mut settings: Settings, restored: &BTreeSet<S
             continue;
         }
         resources.push((resource, values));
-    }
-    if !settings.acls.is_empty() && node.access.is_none() {
-        warnings.push("the ACLs have no effect until this cluster sets authorizer.class.name".to_owned());
     }
     settings.acls.retain(|acl| !image.acls.contains(acl));
     settings.access_keys.retain(|id, stored| {

@@ -216,6 +216,23 @@ fn a_reference_is_stored_unresolved_and_needs_the_brokers_consent() {
 }
 
 #[test]
+fn a_cluster_without_an_authorizer_takes_no_records_that_acls_protect() {
+    let source = start(&SECURED, &["payroll"]);
+    let node = start(&[], &[]);
+    grant(&source, "ada", "--topic payroll");
+    let folder = tempfile::tempdir().unwrap();
+    succeeds(&source, &format!("backup create {}", folder.path().display()));
+    let restore = format!("backup restore {}", folder.path().display());
+    for flag in ["", " --dry-run"] {
+        fails(&node, &(create(&source) + flag), "--no-acls");
+        fails(&node, &(restore.clone() + flag), "--skip acls");
+    }
+    assert!(!succeeds(&node, "topic list").contains("payroll"));
+    succeeds(&node, &format!("{restore} --skip acls"));
+    succeeds(&start(&[], &[]), &format!("{} --no-acls", create(&source)));
+}
+
+#[test]
 fn the_dry_run_compares_safety_settings() {
     let source = start(&[SECURED[0], SECURED[1], "log.retention.hours=-1", "message.max.bytes=100000"], &[]);
     let node = start(&["unclean.leader.election.enable=true", "log.retention.ms=3600000"], &[]);
@@ -234,7 +251,7 @@ fn the_dry_run_compares_safety_settings() {
 
     let guarded = start(&[SECURED[0], "allow.everyone.if.no.acl.found=true"], &[]);
     grant(&guarded, "ANONYMOUS", "--cluster");
-    assert!(succeeds(&node, &format!("{} --dry-run", create(&guarded))).contains("not compared"));
+    assert!(succeeds(&node, &format!("{} --dry-run --no-acls", create(&guarded))).contains("not compared"));
     fails(&node, &format!("{} --copy users", create(&guarded)), "needs Alter on the cluster");
     fails(&node, &format!("{} --copy quotas", create(&guarded)), "needs DescribeConfigs on the cluster");
 }
