@@ -243,6 +243,8 @@ http:
   port: 9644
   # Serves HTTPS with the nodes' certificate.
   tls: false
+  # Declares that a proxy or a mesh ends TLS instead. Beside SASL_SSL, the console and the registry need one of the two.
+  tlsProxy: false
 
 # The web console on the HTTP port.
 console:

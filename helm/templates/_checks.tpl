@@ -59,9 +59,19 @@
     {{- $taken = append $taken $port }}
   {{- end }}
 {{- end }}
+{{- /* HTTP logins follow a client listener with SASL, and otherwise that of the nodes. */}}
+{{- $logins := list }}
+{{- range pick $plan.listeners "client" "external" }}
+  {{- if hasPrefix "SASL" .protocol }}{{ $logins = append $logins .protocol }}{{ end }}
+{{- end }}
+{{- $settings := omit .Values "plan" | toJson }}
+{{- $takesLogins := or .Values.console.enabled .Values.schemaRegistry.enabled (regexMatch `http\.authentication\.enable\W+true` $settings) }}
+{{- $hasChosen := or .Values.http.tls .Values.http.tlsProxy .Values.existingConfigmap (regexMatch `http\.ssl\.(proxy\.)?enable\W+true` $settings) }}
+{{- if and $takesLogins (not $hasChosen) (has "SASL_SSL" ($logins | default (list $protocol))) }}
+  {{- fail "beside SASL_SSL, the console, the schema registry and protected metrics take passwords only over TLS; set http.tls=true and give their clients https URLs, or set http.tlsProxy=true if a proxy ends TLS" }}
+{{- end }}
 {{- if and .Values.networkPolicy.enabled .Values.metrics.serviceMonitor.enabled (not .Values.networkPolicy.metricsNamespaceLabels) }}
   {{- /* The user's own settings can turn the console on, or choose another listener for its logins. */}}
-  {{- $settings := omit .Values "plan" | toJson }}
   {{- $mayHaveConsole := or .Values.console.enabled .Values.existingConfigmap (regexMatch `(?i)console[._]enable\b` $settings) }}
   {{- $client := $plan.listeners.client }}
   {{- $authenticates := or (hasPrefix "SASL" $client.protocol) (eq (toString $client.sslClientAuth) "required") }}

@@ -72,6 +72,9 @@ sqs.listener=0.0.0.0:{{ $values.sqs.port }}
 {{- if $values.http.tls }}
 http.ssl.enable=true
 {{- end }}
+{{- if $values.http.tlsProxy }}
+http.ssl.proxy.enable=true
+{{- end }}
 {{- if or $plan.saslSecret $pool.external }}{{ include "goatq.providerProperties" . }}{{ end }}
 {{- if $plan.tlsSecret }}{{ include "goatq.tlsProperties" . }}{{ end }}
 {{- include "goatq.loginProperties" $values }}

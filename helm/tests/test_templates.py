@@ -64,6 +64,8 @@ def test_objects_match_the_kubernetes_schemas(values):
         ("metrics.serviceMonitor.enabled=true,console.enabled=true", "metricsNamespaceLabels"),
         (r"metrics.serviceMonitor.enabled=true,controller.config.console\.enable=true", "metricsNamespaceLabels"),
         ("metrics.serviceMonitor.enabled=true,existingConfigmap=mine", "metricsNamespaceLabels"),
+        ("listeners.client.protocol=SASL_SSL,console.enabled=true", "http.tlsProxy"),
+        ("listeners.client.protocol=SASL_SSL,schemaRegistry.enabled=true", "http.tlsProxy"),
         ("backup.enabled=true", "needs backup.location"),
         ("externalAccess.enabled=true", "0 addresses for 1 pods"),
     ],
@@ -151,7 +153,9 @@ def test_the_schema_registry_and_sqs_are_off_by_default() -> None:
     [("schemaRegistry", "schema-registry", "schema.registry.listener"), ("sqs", "sqs", "sqs.listener")],
 )
 def test_clients_reach_an_api_on_the_brokers(value: str, name: str, key: str) -> None:
-    objects = render("-f", CHART / "values-production.yaml", f"--set={value}.enabled=true,{value}.port=81")
+    settings = f"--set={value}.enabled=true,{value}.port=81,http.tlsProxy=true"
+    objects = render("-f", CHART / "values-production.yaml", settings)
+    assert properties(objects, "goatq-broker")["http.ssl.proxy.enable"] == "true"
     assert properties(objects, "goatq-broker")[key] == "0.0.0.0:81"
     assert {"name": name, "containerPort": 81} in container(objects, "goatq-broker")["ports"]
     assert {"name": name, "port": 81, "targetPort": name} in objects["Service/goatq"]["spec"]["ports"]
@@ -165,7 +169,7 @@ def test_clients_reach_an_api_on_the_brokers(value: str, name: str, key: str) ->
     ("settings", "selector"),
     [
         ("console.enabled=false", {}),
-        ("console.enabled=true,listeners.client.protocol=SASL_SSL", {}),
+        ("console.enabled=true,listeners.client.protocol=SASL_SSL,http.tls=true", {}),
         ("console.enabled=true,networkPolicy.metricsNamespaceLabels.team=ops", {"matchLabels": {"team": "ops"}}),
     ],
 )

@@ -73,6 +73,7 @@ pub(super) fn diagnose(
     let mut warnings = [&sources.warnings, settings.warnings()].concat();
     if let Some(config) = LiveConfig::diagnose(settings.clone(), Machine::detect(), &mut errors) {
         warnings.extend(config.inter_node_warnings());
+        warnings.extend(config.http_warnings());
         errors.extend(check(config));
     }
     warnings.extend(even_quorum(&settings));

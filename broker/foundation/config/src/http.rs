@@ -4,19 +4,26 @@ use std::net::SocketAddr;
 
 use goatq_security::Properties;
 use goatq_security::tls::STORE_SOURCES;
+use goatq_text::host_port::HostPort;
 
 use super::LiveConfig;
 use super::layers::Layers;
 use super::listener::{Listener, SecurityProtocol};
+use super::settings::Problem;
 
 /// The HTTP port's name in overrides, metrics and the audit log. The names of Kafka listeners are in upper case.
 pub const HTTP_LISTENER: &str = "http";
 pub(super) const LOGIN_LISTENER: &str = "http.login.listener.name";
+/// Why a port refuses a login.
+pub const NEEDS_TLS: &str = "this port takes no password or token without TLS, because Kafka clients log in over TLS; \
+    set http.ssl.enable=true, or http.ssl.proxy.enable=true if a proxy ends TLS in front of the node";
 const CLIENT_AUTH: &str = "ssl.client.auth";
 
 #[derive(Debug, Clone)]
 pub struct HttpConfig {
     pub has_tls: bool,
+    /// Whether the operator has declared a proxy that ends TLS.
+    has_tls_proxy: bool,
     pub protects_metrics: bool,
     pub max_metrics_bytes: usize,
     /// `None` enables the console on loopback only.
@@ -33,6 +40,16 @@ impl HttpConfig {
     /// Returns whether the console is served, given the address that the port is bound to.
     pub fn has_console(&self, address: SocketAddr) -> bool {
         self.console.unwrap_or(address.ip().is_loopback())
+    }
+
+    /// Whether the network can read what clients send to a port that is bound to more than loopback.
+    pub fn is_unencrypted(&self) -> bool {
+        !self.has_tls && !self.has_tls_proxy
+    }
+
+    /// Whether such a port would expose the passwords and tokens that the login listener encrypts.
+    pub fn needs_tls(&self) -> bool {
+        self.is_unencrypted() && self.login_listener.security.has_tls()
     }
 }
 
@@ -64,6 +81,7 @@ impl LiveConfig {
                 .chain(layers.list("console.allowed.hosts"));
             Some(HttpConfig {
                 has_tls: layers.flag("http.ssl.enable").unwrap_or(true),
+                has_tls_proxy: layers.flag("http.ssl.proxy.enable").unwrap_or(false),
                 protects_metrics: layers.flag("http.authentication.enable").unwrap_or(true),
                 max_metrics_bytes: layers.get("http.metrics.max.bytes").unwrap_or(usize::MAX),
                 console: layers.value("console.enable").and_then(|value| value.trim().to_lowercase().parse().ok()),
@@ -73,6 +91,23 @@ impl LiveConfig {
                 requires_certificate: layers.client_auth(listener) == "required",
             })
         })
+    }
+
+    /// Returns a warning for each port that needs logins, and refuses them for lack of TLS.
+    pub fn http_warnings(&self) -> Vec<Problem> {
+        let Some(http) = self.http().filter(|http| http.needs_tls() && http.mechanisms.is_some()) else {
+            return Vec::new();
+        };
+        let mut ports = vec![(super::schemas::LISTENER, self.schema_registry_listener())];
+        if http.console == Some(true) || http.protects_metrics {
+            ports.push(("http.listener", self.current().network.http_listener.clone()));
+        }
+        let warning = |(key, address): (&str, Option<String>)| {
+            let port = Listener { host: HostPort::parse(&address?)?.host, ..tls_listener() };
+            let origin = self.settings().origin(key).cloned();
+            (!port.is_loopback()).then(|| Problem { key: key.to_owned(), origin, what: NEEDS_TLS.to_owned() })
+        };
+        ports.into_iter().filter_map(warning).collect()
     }
 }
 

@@ -60,8 +60,8 @@ pub(super) async fn start_http(starting: &StartupContext) -> Result<Option<Start
     if !address.ip().is_loopback() {
         if access.has_console && config.mechanisms.is_none() && !config.requires_certificate {
             tracing::warn!(%address, "the console is reachable from other machines, and no listener authenticates clients");
-        } else if (access.has_console || access.protects_metrics) && !config.has_tls {
-            tracing::warn!(%address, "HTTP logins are not encrypted; set http.ssl.enable=true or use a TLS proxy");
+        } else if (access.has_console || access.protects_metrics) && config.is_unencrypted() && !config.needs_tls() {
+            tracing::warn!(%address, "HTTP logins are not encrypted; set http.ssl.enable=true or use a TLS proxy and set http.ssl.proxy.enable=true");
         }
     }
     let health = starting.health.clone();
@@ -100,7 +100,7 @@ impl StartedHttp {
         let brokers = InterBrokerClient::new(peers(&node.config.current(), routing, ("console", FORWARD_WAIT)));
         self.access.services.get_or_init(|| NodeServices {
             console: Console::new(&self.config, brokers, starting.cancel.clone()),
-            logins: Authenticator::new(node, self.config, starting.seed()),
+            logins: Authenticator::new(node, self.config, self.address, starting.seed()),
         });
         starting.spawn(sample_activity(node.clone(), starting.health.clone(), starting.cancel.clone()));
         self.address

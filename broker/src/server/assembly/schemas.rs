@@ -74,12 +74,12 @@ pub(super) async fn serve(starting: &mut StartupContext, node: &Arc<Node>) -> Re
     thread.spawn(starting.metrics.threads.sampler("schemas"));
     let port = bind(starting, &thread, LISTENER, address).await?;
     let address = port.address();
-    if !address.ip().is_loopback() && config.mechanisms.is_some() && !config.has_tls {
-        tracing::warn!(%address, "logins to the schema registry are not encrypted; set http.ssl.enable=true or use a TLS proxy");
+    if !address.ip().is_loopback() && config.mechanisms.is_some() && config.is_unencrypted() && !config.needs_tls() {
+        tracing::warn!(%address, "logins to the schema registry are not encrypted; set http.ssl.enable=true or use a TLS proxy and set http.ssl.proxy.enable=true");
     }
     let allowed_hosts = config.allowed_hosts.clone();
     let server = RegistryServer::new(
-        Authenticator::new(node, config, starting.seed()),
+        Authenticator::new(node, config, address, starting.seed()),
         allowed_hosts,
         node.metrics.resources.clone(),
     );

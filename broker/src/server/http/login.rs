@@ -1,5 +1,6 @@
 //! Identifies HTTP clients with the credentials of Kafka clients.
 
+use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use goatq_api::forward::may_describe_cluster;
 use goatq_auth::audit::Actor;
 use goatq_auth::login::Login;
 use goatq_auth::users;
-use goatq_config::http::{HTTP_LISTENER, HttpConfig};
+use goatq_config::http::{HTTP_LISTENER, HttpConfig, NEEDS_TLS};
 use goatq_metadata::image::{MetadataImage, SecurityProtocol};
 use goatq_node::Node;
 use goatq_protocol::ErrorCode;
@@ -73,16 +74,26 @@ fn unauthenticated(message: &str) -> HttpError {
 pub(in crate::server) struct Authenticator {
     node: Weak<Node>,
     config: HttpConfig,
+    refuses_secrets: bool,
     sessions: Mutex<Sessions>,
     key: hmac::Key,
     rng: Mutex<StdRng>,
 }
 
 impl Authenticator {
-    pub(in crate::server) fn new(node: &Arc<Node>, config: HttpConfig, seed: [u8; 32]) -> Self {
+    /// `address` is where the port is bound.
+    pub(in crate::server) fn new(node: &Arc<Node>, config: HttpConfig, address: SocketAddr, seed: [u8; 32]) -> Self {
         let mut rng = StdRng::from_seed(seed);
         let key = hmac::Key::new(hmac::HMAC_SHA256, &rng.random::<[u8; 32]>());
-        Self { node: Arc::downgrade(node), config, sessions: Mutex::default(), key, rng: Mutex::new(rng) }
+        let refuses_secrets = config.needs_tls() && !address.ip().is_loopback();
+        Self {
+            node: Arc::downgrade(node),
+            config,
+            refuses_secrets,
+            sessions: Mutex::default(),
+            key,
+            rng: Mutex::new(rng),
+        }
     }
 
     pub(in crate::server) fn visitor<'a>(&'a self, peer: &'a Peer, headers: &'a HeaderMap) -> Result<Visitor<'a>> {
@@ -180,6 +191,9 @@ impl Visitor<'_> {
 
     /// Checks the credentials, audits the result and remembers a success under `key`.
     async fn verify(&self, credentials: &Credentials, key: Key, mut lifetime: Duration) -> Result<String> {
+        if self.logins.refuses_secrets {
+            return Err(unauthenticated(NEEDS_TLS));
+        }
         let node = &self.node;
         let methods = self.methods().unwrap_or_default();
         let image = self.node.image();

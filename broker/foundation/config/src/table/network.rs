@@ -31,6 +31,9 @@ keys! { pub(super) KEYS:
     "http.ssl.enable" Boolean Some("false"), Medium ReadOnly Any, Honoured
         "Makes the HTTP server, the schema registry and the SQS API use TLS, with the login listener's key unless \
          listener.name.http.ssl.* gives another.";
+    "http.ssl.proxy.enable" Boolean Some("false"), Medium ReadOnly Any, Honoured
+        "Declares that a proxy ends TLS in front of the HTTP server and the schema registry. They then take passwords \
+         and tokens without TLS, although the login listener has TLS.";
     "inter.broker.listener.name" Text None, Medium ReadOnly Any, Honoured
         "Name of the listener used for inter-broker traffic. Must be defined in listeners.";
     "listener.security.protocol.map" Text Some("SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT"),

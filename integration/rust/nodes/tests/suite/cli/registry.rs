@@ -30,6 +30,20 @@ fn refuses(cli: &Cli, line: &str, input: &str, message: &str) {
 }
 
 #[test]
+fn beside_sasl_ssl_an_open_port_takes_passwords_only_over_tls() {
+    for (host, has_proxy, status) in [("0.0.0.0", false, 401), ("0.0.0.0", true, 200), ("127.0.0.1", false, 200)] {
+        let port = free_port().unwrap();
+        let listener = format!("schema.registry.listener={host}:{port}");
+        let secured = Secured::start_with(&[&listener, &format!("http.ssl.proxy.enable={has_proxy}")]);
+        let (found, body) = curl(&format!("http://127.0.0.1:{port}/subjects"), &["--user", "root:secret"]);
+        assert_eq!(found, status, "{body}");
+        for text in [body.to_string(), secured.log()] {
+            assert_eq!(text.contains("takes no password or token without TLS"), status == 401, "{text}");
+        }
+    }
+}
+
+#[test]
 fn the_port_has_the_logins_and_acls_of_kafka_clients() {
     let address = format!("127.0.0.1:{}", free_port().unwrap());
     let secured = Secured::start_with(&[&format!("schema.registry.listener={address}"), "http.ssl.enable=true"]);
