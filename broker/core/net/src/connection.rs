@@ -157,14 +157,8 @@ impl Connection {
         let mut tick_is_short = self.is_busy();
         let mut gathered = false;
         loop {
-            // Before a request starts or a response leaves. An idle connection gets here with its next tick.
-            if let Some(time) = self.info.login.revoked_at()
-                && !self.info.is_node()
-            {
-                if time.elapsed() >= REVOCATION_GRACE {
-                    return CloseReason::Revoked;
-                }
-                self.closing.get_or_insert(CloseReason::Revoked);
+            if self.check_revocation() {
+                return CloseReason::Revoked;
             }
             while self.start_requests() {
                 tokio::task::yield_now().await;
@@ -204,14 +198,11 @@ impl Connection {
                         held.charge = Some(charge);
                     }
                 }
-                filled = self.reader.fill(&mut read, &self.memory), if may_read => {
-                    if let Err(error) = filled {
-                        return error.into();
-                    }
-                    if self.reader.eof {
-                        self.info.departure.report();
-                    }
-                }
+                filled = self.reader.fill(&mut read, &self.memory), if may_read => match filled {
+                    Ok(_) if self.reader.eof => self.info.departure.report(),
+                    Ok(_) => {}
+                    Err(error) => return error.into(),
+                },
                 () = wait_for_throttle(throttled_until), if throttled_until.is_some() => self.throttled_until = None,
                 () = &mut drained, if self.closing.is_none() => match self.only_authenticates() {
                     true => return CloseReason::Shutdown,
@@ -226,6 +217,14 @@ impl Connection {
                 }
             }
         }
+    }
+
+    /// Stops reading once the session is revoked, and returns whether its grace period is over. An idle connection
+    /// finds out with its next tick.
+    fn check_revocation(&mut self) -> bool {
+        let Some(time) = self.info.login.revoked_at().filter(|_| !self.info.is_node()) else { return false };
+        self.closing.get_or_insert(CloseReason::Revoked);
+        time.elapsed() >= REVOCATION_GRACE
     }
 
     /// Whether the only work is a login. That may wait for an identity provider, and is of no use during a shutdown.

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use goatq_protocol::record::{Batch, Limits, NO_TIMESTAMP, split};
-use object_store::{MultipartUpload, ObjectStoreExt, PutPayload, PutPayloadMut};
+use object_store::{MultipartUpload, PutPayload, PutPayloadMut};
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 

@@ -8,7 +8,7 @@ use rdkafka::message::{Header, OwnedHeaders};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use serde_json::{Value, json};
 
-use super::{Cli, numbers, start};
+use super::{Cli, column, numbers, start};
 
 const PRODUCE_EXPIRED: &str = "topic produce jobs -H goatq-ttl-ms=0";
 
