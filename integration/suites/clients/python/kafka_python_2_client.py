@@ -1,8 +1,14 @@
 """kafka-python 2.0.2, which uses old API versions and authenticates with SaslHandshake v0 and raw SASL tokens."""
 
 import os
+import sys
 from functools import partial
 from typing import Any
+
+import six
+
+# Its own copy of six predates the import system of Python 3.12.
+sys.modules["kafka.vendor.six.moves"] = six.moves
 
 import kafka
 from kafka.admin import ConfigResource, ConfigResourceType
