@@ -13,6 +13,7 @@ use goatq_metadata::decide::owners::ConfigUpdate;
 use goatq_metadata::image::{ConfigKind, ConfigResource};
 use goatq_mirror::restore::limit_min_isr;
 use goatq_node::Node;
+use goatq_protocol::ErrorCode;
 use goatq_rpc::backup::Settings;
 use goatq_rpc::inventory::{Carried, StateKind};
 use goatq_rpc::mirror::MirrorError;
@@ -50,7 +51,9 @@ pub(super) fn require_authorizer(node: &Node, settings: &Settings) -> Result<(),
     if settings.acls.is_empty() || node.access.is_some() {
         return Ok(());
     }
-    Err(MirrorError::invalid(
+    // A command takes INVALID_REQUEST for a call that the broker lacks.
+    Err(MirrorError::new(
+        ErrorCode::InvalidConfig,
         "The backup has ACLs, which this cluster would not enforce: every client could read every topic. Set \
          authorizer.class.name on all nodes, or leave the ACLs out with --skip acls.",
     ))

@@ -158,7 +158,7 @@ fn an_open_transaction_stays_local_and_an_aborted_one_stays_hidden() {
     aborted.abort_transaction(CLIENT_TIMEOUT).unwrap();
     wait_for_local_start(&node, 10);
     assert_eq!(cli.ok("topic consume t -e --read-committed"), format!("0\n1\ncommitted\n{}", numbers(4..8)));
-    assert!(cli.ok(CONSUME).contains("aborted"));
+    assert!(cli.ok("topic consume t -e --read-uncommitted").contains("aborted"));
 }
 
 #[test]

@@ -196,9 +196,11 @@ fn a_size_limit_excuses_only_records_that_so_many_bytes_follow() {
         let two = &with(limit(2 * BATCH_BYTES));
         check_dense(two, "a=1@99 b=1 c=1", "x b=1 c=1", &[]);
         assert_eq!(run(two, "a=1@99 b=1 c=1", "x b=1 c=1", 1).skipped, [RETENTION].into());
-        check_dense(&with(limit(2 * BATCH_BYTES + 1)), "a=1@99 b=1 c=1", "x b=1 c=1", &[FIRST_IS_DELETED]);
-        let all = "3 records at offsets 0 to 2 | the log starts at offset 3";
-        check_dense(two, "a=1@99 b=1@99 c=1@99", "x x x", &[all]);
+        let doubt = if compacts { format!(": {UNDECIDED}") } else { String::new() };
+        let first = format!("{FIRST_IS_DELETED}{doubt}");
+        check_dense(&with(limit(2 * BATCH_BYTES + 1)), "a=1@99 b=1 c=1", "x b=1 c=1", &[&first]);
+        let all = format!("3 records at offsets 0 to 2 | the log starts at offset 3{doubt}");
+        check_dense(two, "a=1@99 b=1@99 c=1@99", "x x x", &[&all]);
         // The time limit has deleted the record after it.
         check_dense(two, "a=1@99 b=1 c=1", "x x c=1", &[]);
         // Retention goes on while the tail is counted.
