@@ -93,7 +93,7 @@ test("records of aborted and open transactions are marked, and sending one again
   assert.equal(await tab.row("paid").locator(".badge").count(), 0);
   await tab.screenshot("uncommitted");
   const [saved] = await Promise.all([tab.page.waitForEvent("download"), tab.press("Download 3")]);
-  const printed = await command(node, "topic", "consume", "payments", "--exit", "--json");
+  const printed = await command(node, "topic", "consume", "payments", "--exit", "--json", "--read-uncommitted");
   assert.equal(readFileSync(await saved.path(), "utf8"), printed);
   await tab.row("undone").getByTitle("Show the record").click();
   await tab.see("This record is from an aborted transaction.");
