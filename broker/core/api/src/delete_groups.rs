@@ -75,7 +75,9 @@ async fn prepare(cx: &RequestContext, group: &ByteString) -> Result<(), WireErro
 /// Returns whether the group is a queue that reads an existing topic.
 async fn is_live_queue(cx: &RequestContext, group: &ByteString) -> Result<bool, WireError> {
     let image = cx.node.image();
-    let queue = GroupQueue::of(&image, group);
+    let mut queue = GroupQueue::of(&image, group);
+    // Kafka's share groups have dead letters too (KIP-1191).
+    queue.dead_letters = None;
     if queue.is_plain() {
         return Ok(false);
     }

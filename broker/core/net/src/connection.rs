@@ -222,7 +222,7 @@ impl Connection {
     /// Stops reading once the session is revoked, and returns whether its grace period is over. An idle connection
     /// finds out with its next tick.
     fn check_revocation(&mut self) -> bool {
-        let Some(time) = self.info.login.revoked_at().filter(|_| !self.info.is_node()) else { return false };
+        let Some(time) = self.info.login.revoked_at() else { return false };
         self.closing.get_or_insert(CloseReason::Revoked);
         time.elapsed() >= REVOCATION_GRACE
     }

@@ -127,7 +127,8 @@ impl Mirrors {
             let mut plan = Box::pin(self.plan_topics(&link, &source, None)).await?;
             let pins: Vec<Pin> = std::mem::take(&mut plan.pins).into_values().collect();
             let mut survey = Box::pin(self.survey(&link, &source, plan)).await?;
-            if survey.acls > 0 && self.config.current().security.access.is_none() {
+            // A mirror that already copies them has a lasting warning, and must be able to get new credentials.
+            if survey.acls > 0 && !old.acls && self.config.current().security.access.is_none() {
                 if !command.validate_only {
                     return Err(MirrorError::invalid(NO_AUTHORIZER));
                 }

@@ -306,7 +306,7 @@ impl Admin {
         self.call(Target::Any, &request, 0, |response| Ok(response.cluster_authorized_operations & DESCRIBE != 0)).await
     }
 
-    async fn is_idle_share_group(&self, name: &str) -> bool {
+    pub async fn is_idle_share_group(&self, name: &str) -> bool {
         self.share_group(name).await.is_ok_and(|group| group.members.is_empty())
     }
 

@@ -77,7 +77,7 @@ impl Delete {
         }
         // The broker keeps the group of a queue that still has a topic. By then it has checked the user's right.
         let is_kept = match if_found(admin.delete_group(queue).await) {
-            Err(error) if error.kind == ErrorKind::Conflict => true,
+            Err(error) if error.kind == ErrorKind::Conflict && admin.is_idle_share_group(queue).await => true,
             result => result.map(|_| false)?,
         };
         configs::alter_group(admin, queue, &stored.into_keys().map(|key| (key, None)).collect()).await?;

@@ -196,14 +196,15 @@ impl Consume {
                 (is_idle && last_record.elapsed() >= timeout)
                     || (has_checked_all && began.checked_duration_since(last_match) >= Some(timeout))
             };
-            if self.idle_timeout.is_some_and(is_over) {
+            let awaits_transaction = sources.stops_at_end() && sources.is_held_back();
+            if !awaits_transaction && self.idle_timeout.is_some_and(is_over) {
                 ensure!(self.count.is_none(), "timed out after {printed} of {}", count(limit, "record"));
                 break;
             } else if !is_idle {
                 last_record = Instant::now();
             } else if sources.is_finished() || output::is_reader_gone() {
                 break;
-            } else if sources.is_held_back() && sources.stops_at_end() {
+            } else if awaits_transaction {
                 sources.check_transactions()?;
                 sleep(FETCH_WAIT).await;
             } else if topics.is_empty() || (topics.len() > 1 && !sources.stops_at_end()) {

@@ -110,7 +110,7 @@ fn consume_skips_aborted_transactions_and_waits_for_open_ones() {
     let open = open_transaction(&node, "t", "open");
     cli.ok("topic produce t --value later");
     assert_eq!(cli.ok("topic consume t -e --read-uncommitted"), "aborted\ncommitted\nopen\nlater\n");
-    for flags in ["-e", "--until 6", "-e -o 5", "-e -o end", "-e -g billing --join"] {
+    for flags in ["-e", "--until 6", "-e -o 5", "-e -o end", "-e --idle-timeout 100ms", "-e -g billing --join"] {
         cli.fails(&format!("topic consume t {flags} --wait 1s"), 1, "offset 4 of t-0 is still open");
     }
     let waiting =

@@ -10,6 +10,7 @@ use goatq_metadata::image::{MetadataImage, records};
 use goatq_metadata::record::{DelegationTokenRecord, FormatLevelRecord};
 use goatq_metadata::replay::replay;
 use goatq_protocol::ErrorCode;
+use goatq_protocol::frame::encode_request;
 use goatq_protocol::message::alter_user_scram_credentials::ScramCredentialDeletion;
 use goatq_protocol::message::create_delegation_token::TokenPrincipal;
 use goatq_protocol::message::*;
@@ -142,6 +143,10 @@ fn deleting_a_user_ends_its_scram_sessions_and_its_tokens() {
         scram(&mut peer, options).map(|_| peer)
     };
     let mut session = log_in_with("username=ada password=secret").unwrap();
+    let mut as_broker = log_in_with("username=ada password=secret").unwrap();
+    let frame = encode_request(1, Some(&"broker-1-fetcher".into()), &MetadataRequest::default(), 12).unwrap();
+    as_broker.write(&frame.concat()).unwrap();
+    assert!(as_broker.receive().unwrap().is_some());
     let mut by_plain = logged_in(address, "ada");
     let token = token_options(&create(&mut session, 600_000));
     let mut by_token = log_in_with(&token).unwrap();
@@ -150,7 +155,7 @@ fn deleting_a_user_ends_its_scram_sessions_and_its_tokens() {
     let deletions = vec![ScramCredentialDeletion { name: "ada".into(), mechanism: 2 }];
     let request = AlterUserScramCredentialsRequest { deletions, upsertions: Vec::new() };
     assert_eq!(by_plain.call(&request, 0).unwrap().results[0].error_code, 0);
-    wait_until(|| !is_served(&mut session) && !is_served(&mut by_token));
+    wait_until(|| !is_served(&mut session) && !is_served(&mut by_token) && !is_served(&mut as_broker));
     assert!(log_in_with(&token).is_err());
     assert!(is_served(&mut by_plain) && is_served(&mut other));
 }
