@@ -1,7 +1,7 @@
 //! The format level: which metadata records and files the nodes of a cluster may write.
 //!
 //! Level 1 has the formats of release 0.1. This build reads the data of every level, but serves only from
-//! [`MIN_FORMAT_LEVEL`] on; a cluster below that [raises itself](crate::migration).
+//! [`MIN_FORMAT_LEVEL`] on; a cluster below that raises itself.
 //!
 //! Each record type names its level in the table of [`crate::record`]. [`crate::replay::replay`] rejects a record above
 //! the cluster's level, and the leader replays every record before it proposes it, so such a record never reaches the

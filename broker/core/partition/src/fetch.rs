@@ -68,13 +68,11 @@ struct Sessions {
 }
 
 impl FetchState {
-    /// Creates the state with no sessions. `seed` is used to generate unguessable session ids.
     #[cfg(test)]
     pub(crate) fn new(limits: FetchLimits, seed: [u8; 32]) -> Self {
         Self::sharded(limits, 1, seed)
     }
 
-    /// Like [`Self::new`], but divides the sessions and their limits among this many locks.
     #[cfg(test)]
     pub(crate) fn sharded(limits: FetchLimits, shards: usize, seed: [u8; 32]) -> Self {
         let resources = Resources::default();
@@ -82,7 +80,8 @@ impl FetchState {
         Self::of_node(&limits, shards, seed, &resources, None)
     }
 
-    /// Like [`Self::sharded`], with the memory of a node's pools.
+    /// Creates the state with no sessions, and divides their limits among `shards` locks. `seed` is used to generate
+    /// unguessable session ids.
     pub fn of_node(
         limits: &FetchLimits,
         shards: usize,

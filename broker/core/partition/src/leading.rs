@@ -300,11 +300,6 @@ impl Partition {
         self.leads_in(leader_epoch).then_some(high_watermark)
     }
 
-    /// Records a follower fetch whose position has been validated against the log. `status` is the follower's broker
-    /// state in the metadata.
-    ///
-    /// # Errors
-    /// See [`FollowerRefusal`]. A node that is not the leader rejects all followers.
     #[cfg(test)]
     pub(crate) fn on_follower_fetch(
         &self,
@@ -316,7 +311,11 @@ impl Partition {
         self.on_follower_fetch_from(origin, fetch, status, now)
     }
 
-    /// Like [`Self::on_follower_fetch`], for a fetch offset that may be above the acknowledged one.
+    /// Records a follower fetch whose position has been validated against the log. `status` is the follower's broker
+    /// state in the metadata. The fetch offset may be above the acknowledged one.
+    ///
+    /// # Errors
+    /// See [`FollowerRefusal`]. A node that is not the leader rejects all followers.
     pub fn on_follower_fetch_from(
         &self,
         FetchOrigin { fetch_offset, leader_epoch, declines_records }: FetchOrigin,

@@ -147,7 +147,7 @@ fn check<'a>(image: &'a MetadataImage, broker: i32, new: &NewIsr) -> Result<Foun
     Ok((topic, partition))
 }
 
-/// Like [`check_isr`], for a partition that may have marks.
+/// Validates the ISR that `broker` proposes. `epoch_of` returns the broker epoch of each broker that may lead.
 pub fn check_marked_isr(
     partition: &PartitionImage,
     marks: &Marks,

@@ -6,7 +6,7 @@
 //! 2. While they differ, the stored value holds.
 //! 3. The first value is the safest of theirs. It is chosen again for each node that joins before the first topic
 //!    exists, and for each broker whose replicas are older than its first report, as after a
-//!    [migration](crate::migration). So the order in which the nodes start does not matter.
+//!    migration. So the order in which the nodes start does not matter.
 
 use std::collections::{BTreeMap, BTreeSet};
 

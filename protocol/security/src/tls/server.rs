@@ -52,19 +52,15 @@ impl ServerTls {
         self.0.current().config.clone()
     }
 
-    /// Reads the files again and returns whether they changed. Blocks.
-    ///
-    /// # Errors
-    /// Fails for as long as the files are unusable. The last valid configuration stays in use.
     #[cfg(test)]
     pub(crate) fn reload(&self) -> Result<bool, TlsError> {
         self.0.reload(None)
     }
 
-    /// Like [`Self::reload`], with settings that may have changed.
+    /// Reads the files again, with settings that may be new, and returns whether they changed. Blocks.
     ///
     /// # Errors
-    /// See [`Self::reload`].
+    /// Fails for as long as the files are unusable. The last valid configuration stays in use.
     pub fn update(&self, properties: &Properties) -> Result<bool, TlsError> {
         self.0.reload(Some(properties))
     }

@@ -4,8 +4,8 @@
 //! carry only changes. The module is pure: time and new ids are passed in.
 //!
 //! A request is handled in two steps. [`SessionCache::begin`] merges it into its session and returns the partitions to
-//! read. [`SessionCache::finish`] takes the read results and selects those to include in the response. No lock is held
-//! in between.
+//! read. [`SessionCache::finish_for`] takes the read results and selects those to include in the response. No lock is
+//! held in between.
 //!
 //! The cost of a request is proportional to what changed. A partition with nothing to report is *quiet* while the
 //! session watches it ([`Watches`]): it is neither read nor returned until a request lists it again or the watch fires.

@@ -182,13 +182,13 @@ impl ClientTelemetry {
         *self.state.lock().pushes.entry(error).or_default() += 1;
     }
 
-    /// Returns all samples in the Prometheus text format.
     #[cfg(test)]
     pub(crate) fn encode(&self, now: Duration) -> Result<String, fmt::Error> {
         self.encode_within(now, usize::MAX)
     }
 
-    /// Like [`Self::encode`], but leaves out the instances with the most samples to stay within `max_bytes`.
+    /// Returns the samples in the Prometheus text format. Leaves out the instances with the most samples to stay within
+    /// `max_bytes`.
     pub fn encode_within(&self, now: Duration, max_bytes: usize) -> Result<String, fmt::Error> {
         const OMITTED: &str = "goatq_client_telemetry_omitted_samples";
         const OMITTED_BYTES: usize = 256;
