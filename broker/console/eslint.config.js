@@ -2,7 +2,7 @@ import js from "@eslint/js";
 import ts from "typescript-eslint";
 
 export default [
-  { ignores: ["dist", ".tests"] },
+  { ignores: ["dist", "target"] },
   js.configs.recommended,
   ...ts.configs.strict,
   {
