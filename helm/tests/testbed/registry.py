@@ -2,6 +2,7 @@
 
 import hashlib
 import os
+import platform
 import re
 import shutil
 import sys
@@ -40,7 +41,9 @@ def push_goatq(tag: str, binary: str, chart: Path = CHART) -> None:
         for path in {"base/etc", "base/tmp", "base/var/lib/goatq", *re.findall(r"out/[\w/]+", stage)} - {"out/goatq"}:
             (context / path).mkdir(parents=True)
         run("strip", "-o", context / "out/goatq", binary)
-        run("cp", "--dereference", "--parents", *re.findall(r"/\S+", run("ldd", binary)), context / "base")
+        # The image's loader searches only Debian's folders.
+        libraries = run("env", f"LD_LIBRARY_PATH=/lib/{platform.machine()}-linux-gnu", "ldd", binary)
+        run("cp", "--dereference", "--parents", *re.findall(r"/\S+", libraries), context / "base")
         (context / "base/etc/nsswitch.conf").write_text("hosts: files dns\n")
         push(f"goatq:{tag}", context, f"FROM scratch\nCOPY base /\nENV PATH=/usr/local/bin{stage}")
 
