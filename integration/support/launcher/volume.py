@@ -42,7 +42,11 @@ class Device:
     """Transfers take turns in the order of arrival. Their latencies overlap, and a flush is free."""
 
     def __init__(self, path: str) -> None:
-        self.fuse, self.content = os.open("/dev/fuse", os.O_RDWR), os.memfd_create("volume")
+        self.fuse = os.open("/dev/fuse", os.O_RDWR)
+        # Portable builds of Python lack os.memfd_create.
+        self.content: int = LIBC.memfd_create(b"volume", 0)
+        if self.content < 0:
+            raise OSError(ctypes.get_errno(), "cannot create the volume's memory")
         os.ftruncate(self.content, SIZE)
         self.latency_s, self.bytes_per_s, self.iops = 0.0, math.inf, math.inf
         # When each limit has admitted all requests so far.
