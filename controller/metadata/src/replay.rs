@@ -148,6 +148,12 @@ pub fn replay(image: &mut MetadataImage, record: &MetadataRecord) -> Result<(), 
     Ok(())
 }
 
+/// Returns the image after `changes`. If there is none, the writer meets the same error, and refuses the command.
+pub(crate) fn replayed(before: &MetadataImage, changes: &[MetadataRecord]) -> Option<MetadataImage> {
+    let mut after = before.clone();
+    changes.iter().all(|record| replay(&mut after, record).is_ok()).then_some(after)
+}
+
 fn put_token(image: &mut MetadataImage, record: &DelegationTokenRecord) {
     let token = DelegationTokenRecord {
         token_id: copy_string(&record.token_id),

@@ -142,7 +142,7 @@ impl Bucket {
         let Some(root) = self.directory.clone() else { return Ok(()) };
         let key = key.clone();
         let closed = tokio::task::spawn_blocking(move || directory::make_private(&root, &key)).await?;
-        closed.map_err(|error| object_store::Error::Generic { store: "directory", source: error.into() })
+        closed.map_err(directory::store_error)
     }
 
     /// Reads a whole object of at most `max_bytes`.

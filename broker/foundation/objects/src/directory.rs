@@ -64,10 +64,11 @@ pub(super) fn list(root: Arc<Path>, prefix: Key) -> BoxStream<'static, object_st
         pending.extend(folders);
         io::Result::Ok(Some((iter(objects).map(io::Result::Ok), (root, pending))))
     });
-    folders
-        .try_flatten()
-        .map_err(|error| object_store::Error::Generic { store: "directory", source: error.into() })
-        .boxed()
+    folders.try_flatten().map_err(store_error).boxed()
+}
+
+pub(super) fn store_error(error: io::Error) -> object_store::Error {
+    object_store::Error::Generic { store: "directory", source: error.into() }
 }
 
 /// Returns the objects and the folders in one folder.

@@ -9,12 +9,12 @@ use std::{
 use bytestring::ByteString;
 use serde::{Deserialize, Serialize};
 
-use super::syncs::replayed;
 use super::{Command, Context, Decision, InvalidConfig, MAX_CONFIGS_PER_REQUEST, MIN_INSYNC_REPLICAS};
 use crate::{
     durability::Durability,
     image::{ConfigKind, ConfigResource, MetadataImage, TopicImage, is_paired_credential},
     record::{ConfigRecord, MetadataRecord, PartitionChangeRecord},
+    replay::replayed,
 };
 
 /// Maximum value length in bytes, which is the limit of a protocol string.

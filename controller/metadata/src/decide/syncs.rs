@@ -14,7 +14,7 @@ use crate::durability::Marks;
 use crate::election::Change;
 use crate::image::MetadataImage;
 use crate::record::MetadataRecord;
-use crate::replay::replay;
+use crate::replay::replayed;
 
 /// Returns the records that must follow `changes` in the same entry, for the topics whose durability they change.
 pub(super) fn on_config_changes(
@@ -45,12 +45,6 @@ pub(super) fn on_config_changes(
         }
     }
     records
-}
-
-/// Returns the image after `changes`. If there is none, the writer meets the same error, and refuses the command.
-pub(super) fn replayed(before: &MetadataImage, changes: &[MetadataRecord]) -> Option<MetadataImage> {
-    let mut after = before.clone();
-    changes.iter().all(|record| replay(&mut after, record).is_ok()).then_some(after)
 }
 
 /// A replica that has applied a change, and then synced its log.

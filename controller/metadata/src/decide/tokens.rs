@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use bytestring::ByteString;
 use serde::{Deserialize, Serialize};
 
-use super::syncs::replayed;
 use super::{Command, Context, Decision};
 use crate::image::{ConfigKind, ConfigResource, MetadataImage};
 use crate::record::{DelegationTokenRecord, MetadataRecord, RemoveDelegationTokenRecord};
+use crate::replay::replayed;
 
 /// Maximum tokens in a cluster.
 const MAX_TOKENS: usize = 50_000;

@@ -66,19 +66,19 @@ producer_perf() {
 check topics-create "Created topic $topic" t TopicCommand --create --topic "$topic" --partitions 1 --config segment.bytes=1048576
 check topics-list "^$topic\$" t TopicCommand --list
 check topics-describe "PartitionCount: 1.*segment.bytes=1048576" t TopicCommand --describe --topic "$topic"
-check configs-alter "Completed updating config" tool org.apache.kafka.tools.ConfigCommand --bootstrap-server "$BOOTSTRAP" --alter \
+check configs-alter "Completed updating config" t ConfigCommand --alter \
   --entity-type topics --entity-name "$topic" --add-config retention.ms=7200000
-check configs-describe "retention.ms=7200000.*DYNAMIC_TOPIC_CONFIG" tool org.apache.kafka.tools.ConfigCommand --bootstrap-server "$BOOTSTRAP" \
+check configs-describe "retention.ms=7200000.*DYNAMIC_TOPIC_CONFIG" t ConfigCommand \
   --describe --entity-type topics --entity-name "$topic"
-check configs-brokers "log.retention.ms|log.segment.bytes" tool org.apache.kafka.tools.ConfigCommand --bootstrap-server "$BOOTSTRAP" \
+check configs-brokers "log.retention.ms|log.segment.bytes" t ConfigCommand \
   --describe --all --entity-type brokers --entity-name "${BROKER_ID:-1}"
-check quotas-alter "Completed updating config" tool org.apache.kafka.tools.ConfigCommand --bootstrap-server "$BOOTSTRAP" --alter \
+check quotas-alter "Completed updating config" t ConfigCommand --alter \
   --entity-type clients --entity-name "$group" --add-config producer_byte_rate=1048576
-check quotas-describe "'$group' are producer_byte_rate=1048576" tool org.apache.kafka.tools.ConfigCommand --bootstrap-server "$BOOTSTRAP" \
+check quotas-describe "'$group' are producer_byte_rate=1048576" t ConfigCommand \
   --describe --entity-type clients --entity-name "$group"
-check quotas-alter-user "Completed updating config" tool org.apache.kafka.tools.ConfigCommand --bootstrap-server "$BOOTSTRAP" --alter \
+check quotas-alter-user "Completed updating config" t ConfigCommand --alter \
   --entity-type users --entity-name "$group" --add-config consumer_byte_rate=1048576
-check quotas-describe-users "'$group' are consumer_byte_rate=1048576" tool org.apache.kafka.tools.ConfigCommand --bootstrap-server "$BOOTSTRAP" \
+check quotas-describe-users "'$group' are consumer_byte_rate=1048576" t ConfigCommand \
   --describe --entity-type users
 check verifiable-producer '"acked":200' verifiable_producer
 check verifiable-consumer '"totalCount":200|records_consumed' verifiable_consumer
@@ -93,7 +93,7 @@ check offsets-file-of-one-group '^21 31$' offsets_round_trip "$group"
 check offsets-file-of-two-groups '^21 21 31 31$' offsets_round_trip "$group" "$group, \"quoted\"; too"
 check consumer-groups-delete-offsets "Request succeeded.*|$topic +0 +Successful" groups --delete-offsets --group "$group" --topic "$topic"
 check consumer-groups-delete "Deletion of requested consumer groups .*$group.* was successful" groups --delete --group "$group"
-check configs-groups "Completed updating config" tool org.apache.kafka.tools.ConfigCommand --bootstrap-server "$BOOTSTRAP" --alter \
+check configs-groups "Completed updating config" t ConfigCommand --alter \
   --entity-type groups --entity-name "$group-share" --add-config share.auto.offset.reset=earliest
 check console-share-consumer "^50\$" t consumer.ConsoleShareConsumer --topic "$topic" --group "$group-share" --max-messages 250 --timeout-ms 30000
 check share-groups-list "^$group-share\$" share_groups --list
@@ -133,10 +133,10 @@ EOF
     env -u KCAT_CONFIG timeout 60 kcat -b "$SECURE" -X security.protocol=SASL_SSL -X sasl.mechanism=SCRAM-SHA-512 -X sasl.username="$user" \
       -X sasl.password="$1" -X ssl.ca.location="$CA" "${@:2}" 2>&1
   }
-  check scram-set "Completed updating config for user $user" tool org.apache.kafka.tools.ConfigCommand --bootstrap-server "$BOOTSTRAP" --alter \
+  check scram-set "Completed updating config for user $user" t ConfigCommand --alter \
     --entity-type users --entity-name "$user" --add-config 'SCRAM-SHA-256=[iterations=8192,password=secret],SCRAM-SHA-512=[password=secret]'
-  check scram-describe "'$user' are SCRAM-SHA-256=iterations=8192, SCRAM-SHA-512=iterations=4096" tool org.apache.kafka.tools.ConfigCommand \
-    --bootstrap-server "$BOOTSTRAP" --describe --entity-type users --entity-name "$user"
+  check scram-describe "'$user' are SCRAM-SHA-256=iterations=8192, SCRAM-SHA-512=iterations=4096" t ConfigCommand \
+    --describe --entity-type users --entity-name "$user"
   check acls-none "TopicAuthorizationException" eval 'secure_producer "$topic-secure"; cat "$work/err"'
   check acls-add "$user, host=\*, operation=WRITE, permissionType=ALLOW" t AclCommand --add --allow-principal "User:$user" \
     --operation Read --operation Write --operation Create --topic "$topic" --resource-pattern-type prefixed

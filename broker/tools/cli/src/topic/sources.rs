@@ -306,11 +306,11 @@ impl<'a> Sources<'a> {
             committed.clone_from(&cursor.next);
         }
         if self.selection.stops_at_end {
-            // An unclean election can shorten a log.
-            let high_watermark = |partition: &i32| cursor.high_watermarks.get(partition).unwrap_or(&i64::MAX);
-            cursor
-                .next
-                .retain(|partition, next| Some(&*next) < ends.get(partition).min(Some(high_watermark(partition))));
+            cursor.next.retain(|partition, next| {
+                // An unclean election can shorten a log.
+                let is_in_log = cursor.high_watermarks.get(partition).is_none_or(|end| *next < *end);
+                is_in_log && ends.get(partition).is_some_and(|end| *next < *end)
+            });
         }
         transactions.update(cursor);
         Ok(())

@@ -292,12 +292,15 @@ fn a_queue_cannot_be_deleted_as_a_group() {
     let warnings = cli.both("group delete -r .* --dry-run").1;
     assert_eq!(warnings, format!("goatq: warning: {audit}goatq: warning: {jobs}"));
     cli.fails("group delete audit -y", 1, "use `goatq queue delete`");
+    cli.fails("group delete audit missing --if-exists -y", 1, audit);
     let request = goatq_protocol::message::DeleteGroupsRequest { groups_names: vec!["jobs".into()] };
     let result = goatq_integration::cluster::send_request(&node, &request, 3).unwrap().results.remove(0);
     assert_eq!(result.error_code, goatq_protocol::ErrorCode::NonEmptyGroup.code());
     assert!(result.error_message.unwrap().contains("goatq queue delete"));
     cli.shows("queue list", "jobs jobs 0 4 ");
-    assert!(!cli.both("group delete readers -y").1.contains("queue"));
+    let (deleted, warnings) = cli.both("group delete readers missing --if-exists -y");
+    assert_eq!(deleted, "Deleted group readers.\nGroup missing does not exist.\n");
+    assert!(!warnings.contains("queue"), "{warnings}");
     // The first keeps the topic, which the second reads.
     cli.ok("queue delete audit -y");
     assert_eq!(column(&cli.json("group list"), "name"), json!(["jobs"]));

@@ -218,6 +218,8 @@ fn a_size_limit_excuses_only_records_that_so_many_bytes_follow() {
     assert_eq!(run(both, "a=1 b=1 b=2", "x - b=2", 1).skipped, [RETENTION].into());
     // A compacted log below the limit is no evidence.
     let undecided = format!("{FIRST_IS_DELETED}: {UNDECIDED}");
+    let larger = &with(Cleanup { retention_bytes: Some(2 * BATCH_BYTES + 2), ..both.cleanup });
+    check_dense(larger, "a=1 - - - - - b=2", "x - - - - - b=2", &[&undecided]);
     check_dense(both, "a=1 - b=2", "x - b=2", &[&undecided]);
     check_dense(both, "a=1 b=2", "x b=2", &[&undecided]);
     check_dense(&with(two), "a=1 - b=2", "x - b=2", &[FIRST_IS_DELETED]);
