@@ -16,7 +16,7 @@ pub const BASE_FORMAT_LEVEL: i16 = 1;
 /// The lowest level at which this build serves: the newest one of the previous release.
 pub const MIN_FORMAT_LEVEL: i16 = 5;
 /// The newest level that this build supports.
-pub const LATEST_FORMAT_LEVEL: i16 = 5;
+pub const LATEST_FORMAT_LEVEL: i16 = 6;
 
 macro_rules! gates {
     ($($(#[$doc:meta])* $name:ident = $level:literal,)*) => {
@@ -64,6 +64,14 @@ gates! {
     ClusterSettings = 5,
     /// `durability=fsync-majority`, and the marks on replicas that elections need for it.
     MajoritySyncs = 5,
+    /// An unset minimum ISR and durability follow each partition's replicas, and all nodes share the retention.
+    DerivedDefaults = 6,
+    /// A dead-letter topic without a retention of its own keeps its records.
+    KeptDeadLetters = 6,
+    /// A mirror stores when it was last caught up.
+    MirrorProgress = 6,
+    /// `skip-lost` is stored for tiered topics.
+    StoredSkips = 6,
 }
 
 /// The cluster is at a format level that this build does not support.
