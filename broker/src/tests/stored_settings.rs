@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
-use goatq_config::table;
+use goatq_config::layers::Dynamic;
+use goatq_config::machine::Machine;
+use goatq_config::settings::{Entry, Origin};
+use goatq_config::{LiveConfig, Settings, table};
 use goatq_metadata::decide::settings::{DURABILITY, MIN_ISR, SETTINGS};
 use goatq_metadata::decide::topics::{CreateTopics, NewTopic};
 use goatq_runtime::clock::SystemClock;
@@ -30,7 +33,11 @@ fn min_isr_of_partition(node: &RunningNode) -> usize {
 #[test]
 fn the_controller_knows_the_defaults() {
     for setting in SETTINGS {
-        assert_eq!(table::broker_key(setting.key).unwrap().default, Some(setting.default));
+        let default = match setting.key {
+            "log.retention.ms" => table::topic_key("retention.ms").unwrap().default,
+            key => table::broker_key(key).unwrap().default,
+        };
+        assert_eq!(default, Some(setting.default));
     }
 }
 
@@ -72,4 +79,26 @@ async fn a_file_is_overruled_until_all_brokers_agree() {
     until("the other broker follows", || default_of_second() == 1).await;
     second.shutdown().await;
     first.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_value_of_one_broker_deletes_earlier_than_the_stored_one() {
+    let settings = [("listeners", "PLAINTEXT://127.0.0.1:0"), ("log.retention.minutes", "60")];
+    let node = start(&settings, "1", &Arc::new(SimDisk::new(1)), 1).await;
+    let image = node.node().image();
+    node.shutdown().await;
+    for (file, dynamic, expected) in [
+        (None, None, 3_600_000),
+        (Some(("log.retention.ms", "1000")), None, 3_600_000),
+        (Some(("log.retention.hours", "2")), None, 7_200_000),
+        (None, Some("1000"), 3_600_000),
+        (None, Some("-1"), -1),
+    ] {
+        let entry = file.map(|(name, value)| Entry { name: name.into(), value: value.into(), origin: Origin::Program });
+        let other = LiveConfig::new(Settings::new(entry).unwrap(), Machine::default()).unwrap();
+        other.apply_stored(&image);
+        let broker = dynamic.map(|value| ("log.retention.ms".to_owned(), value.to_owned())).into_iter().collect();
+        other.apply_usable(Dynamic { broker, ..Dynamic::default() });
+        assert_eq!(other.topic(None).log.retention_ms, expected, "{file:?} {dynamic:?}");
+    }
 }

@@ -18,7 +18,7 @@ pub use self::subjects::unreadable_annotations;
 use crate::{
     balance::{LEADER_RACK, drained, in_maintenance},
     capacity::Capacity,
-    durability::{Durability, Marks},
+    durability::{CommitPolicy, Marks},
     election::Change,
     entropy::Entropy,
     feature::SupportedFeatures,
@@ -33,6 +33,7 @@ pub mod backups;
 pub mod brokers;
 pub mod cluster;
 pub mod configs;
+mod derived_defaults;
 pub mod directories;
 pub mod elect_leaders;
 pub mod features;
@@ -114,10 +115,8 @@ pub struct Context<'a> {
 }
 
 impl Context<'_> {
-    /// Returns a topic's `min.insync.replicas`: the topic override, else the dynamic cluster default, else the stored
-    /// value, else this node's static config.
-    pub(crate) fn min_insync(&self, topic: &str) -> usize {
-        self.defaults.min_insync(self.image, topic)
+    pub(crate) fn policy(&self, topic: &str) -> CommitPolicy {
+        self.defaults.policy(self.image, topic)
     }
 
     /// Starts a change of a partition of this topic.
@@ -127,12 +126,11 @@ impl Context<'_> {
 
     /// Like [`Self::change`], but reads the topic's settings once for many partitions.
     pub(crate) fn changes_of(&self, topic: &TopicImage) -> impl for<'p> Fn(i32, &'p PartitionImage) -> Change<'p> {
-        let min_insync = self.min_insync(&topic.name);
-        let durability = self.durability(&topic.name);
+        let policy = self.policy(&topic.name);
         let avoided = in_maintenance(&self.image.configs);
         let favored = self.leader_rack_brokers(&topic.name);
         move |index, partition| {
-            let change = Change::of(partition, min_insync).under(durability, Marks::of(self.image, (topic.id, index)));
+            let change = Change::of(partition, policy, Marks::of(self.image, (topic.id, index)));
             change.avoiding(avoided.clone()).favoring(favored.clone())
         }
     }
@@ -160,10 +158,6 @@ impl Context<'_> {
         }
         Ok(replicas)
     }
-
-    pub(crate) fn durability(&self, topic: &str) -> Durability {
-        self.defaults.durability(self.image, topic)
-    }
 }
 
 impl fmt::Debug for Context<'_> {
@@ -183,20 +177,6 @@ pub struct TopicDefaults {
     pub min_insync_replicas: usize,
     /// Whether the static `log.durability` syncs records. It is used in the same way.
     pub synced: bool,
-}
-
-impl TopicDefaults {
-    /// Returns a topic's durability. Only the metadata can choose `fsync-majority`, since all nodes must agree on it.
-    pub fn durability(&self, image: &MetadataImage, topic: &str) -> Durability {
-        Durability::of(image, topic).unwrap_or(if self.synced { Durability::Fsync } else { Durability::PageCache })
-    }
-
-    /// Returns a topic's `min.insync.replicas`.
-    pub fn min_insync(&self, image: &MetadataImage, topic: &str) -> usize {
-        let value = image.configs.value(&ConfigResource::topic(topic), MIN_INSYNC_REPLICAS);
-        let value = value.or_else(|| settings::MIN_ISR.cluster_wide(image));
-        value.and_then(|value| value.trim().parse().ok()).unwrap_or(self.min_insync_replicas)
-    }
 }
 
 impl Default for TopicDefaults {

@@ -8,7 +8,10 @@
 //! | Some | Finds them by comparing logs, if fewer replicas than that number are absent |
 //! | None | Cannot be sure to find them, so it is not eligible |
 //!
-//! [`Marks`] holds what elections must remember for this. `docs/internals/durability.md` has the argument.
+//! A [`CommitPolicy`] gives each partition its number. [`Marks`] holds what elections must remember for this.
+//! `docs/internals/durability.md` has the argument.
+
+mod policy;
 
 use std::collections::BTreeMap;
 
@@ -16,8 +19,8 @@ use goatq_protocol::Uuid;
 use serde::{Deserialize, Serialize};
 
 use crate::decide::subjects::REPLICA_MARKS;
-use crate::decide::{DURABILITY, settings};
-use crate::image::{ConfigResource, MetadataImage, PartitionImage};
+use crate::image::{MetadataImage, PartitionImage};
+pub use policy::CommitPolicy;
 
 /// The number of syncs that stands for every in-sync replica.
 pub const ALL_SYNCS: usize = usize::MAX;
@@ -41,26 +44,12 @@ impl Durability {
         }
     }
 
-    /// Returns the topic's config, else the dynamic cluster default, else the stored value.
-    pub fn of(image: &MetadataImage, topic: &str) -> Option<Self> {
-        let value = image.configs.value(&ConfigResource::topic(topic), DURABILITY);
-        Self::parse(value.or_else(|| settings::DURABILITY.cluster_wide(image))?)
-    }
-
-    /// Returns how many replicas must have synced a record. A reassignment changes what a majority is, so it waits for
-    /// all.
-    pub fn needed_syncs(self, partition: &PartitionImage) -> usize {
+    pub fn name(self) -> &'static str {
         match self {
-            Self::PageCache => 0,
-            _ if partition.is_reassigning() => ALL_SYNCS,
-            _ => self.majority(partition.replicas.len()).unwrap_or(ALL_SYNCS),
+            Self::PageCache => "page-cache",
+            Self::FsyncMajority => "fsync-majority",
+            Self::Fsync => "fsync",
         }
-    }
-
-    /// Returns the ISR size that commits need, given `min.insync.replicas`.
-    pub fn needed_in_sync(self, partition: &PartitionImage, configured: usize) -> usize {
-        let factor = partition.replicas.len().saturating_sub(partition.adding_replicas.len());
-        partition.needed_in_sync(self.min_insync(factor, configured))
     }
 
     /// Returns the minimum ISR at a replication factor, given `min.insync.replicas`.

@@ -25,7 +25,7 @@ mod marks;
 use std::collections::BTreeSet;
 
 use crate::{
-    durability::{Durability, Marks},
+    durability::{CommitPolicy, Marks},
     image::{LOST_DIRECTORY, NO_LEADER, PartitionImage},
     record::{NO_LEADER_CHANGE, PartitionChangeRecord},
 };
@@ -135,11 +135,10 @@ fn directories(before: &PartitionImage, replicas: &[i32], new: impl Fn(i32) -> U
 pub struct Change<'a> {
     before: &'a PartitionImage,
     after: PartitionImage,
-    min_insync: usize,
+    policy: CommitPolicy,
     /// Bump the leader epoch even if the leader stays the same.
     force_epoch_bump: bool,
     bumps_partition_epoch: bool,
-    durability: Durability,
     marks_before: Marks,
     marks: Marks,
     /// The replicas that may not enter or stay in the ELR, because they may lack records for good.
@@ -152,18 +151,17 @@ pub struct Change<'a> {
 }
 
 impl<'a> Change<'a> {
-    /// Starts an empty change. `min_insync` is the topic's `min.insync.replicas`.
-    pub fn of(partition: &'a PartitionImage, min_insync: usize) -> Self {
+    /// Starts an empty change.
+    pub fn of(partition: &'a PartitionImage, policy: CommitPolicy, marks: Marks) -> Self {
         let after = partition.clone();
         Change {
             before: partition,
             after,
-            min_insync,
+            policy,
             force_epoch_bump: false,
             bumps_partition_epoch: false,
-            durability: Durability::Fsync,
-            marks_before: Marks::default(),
-            marks: Marks::default(),
+            marks_before: marks.clone(),
+            marks,
             ineligible: Vec::new(),
             avoided: BTreeSet::new(),
             favored: BTreeSet::new(),
@@ -274,7 +272,7 @@ impl<'a> Change<'a> {
         self.after.isr.retain(|replica| to.replicas.contains(replica));
         self.after.replicas = to.replicas;
         (self.after.adding_replicas, self.after.removing_replicas) = (to.adding, to.removing);
-        self.note_former_syncs(self.durability.needed_syncs(self.before));
+        self.note_former_syncs(self.policy.needed_syncs(self.before));
         self
     }
 
@@ -284,7 +282,7 @@ impl<'a> Change<'a> {
         let kept = target.iter().filter(|replica| isr.contains(replica)).count();
         let is_replaced =
             adding.len() >= removing.len() && adding.iter().all(|replica| isr.contains(replica) && alive(*replica));
-        let min_insync = self.durability.min_insync(target.len(), self.min_insync);
+        let min_insync = self.policy.min_insync(target.len());
         let is_synced = !target.iter().any(|replica| isr.contains(replica) && self.marks.relies_on_others(*replica));
         is_synced && (kept == target.len() || (is_replaced && kept >= min_insync.min(isr.len())))
     }
@@ -298,9 +296,9 @@ impl<'a> Change<'a> {
             self.after.isr.retain(|replica| target.contains(replica));
             self.after.directories = directories(&self.after, &target, |_| Uuid::ZERO);
             self.ineligible.extend(target.iter().filter(|replica| self.marks.relies_on_others(**replica)));
-            // The response to a proposal does not tell the leader that the majority has grown.
+            // The response to a proposal does not tell the leader that its minimum has grown.
             self.force_epoch_bump |=
-                self.durability.min_insync(target.len(), 0) > self.durability.needed_in_sync(self.before, 0);
+                self.policy.implied_min_insync(target.len()) > self.policy.implied_min_insync(self.before.factor());
             self.after.replicas = target;
             self.after.adding_replicas.clear();
             self.after.removing_replicas.clear();
@@ -374,7 +372,7 @@ impl<'a> Change<'a> {
 
     /// Recomputes the ELR.
     fn update_elr(&mut self) {
-        let needed = self.durability.needed_in_sync(&self.after, self.min_insync);
+        let needed = self.policy.needed_in_sync(&self.after);
         if self.unclean || (self.after.has_leader() && self.after.isr.len() >= needed) {
             self.after.elr.clear();
             return;

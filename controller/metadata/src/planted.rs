@@ -76,9 +76,20 @@ pub enum Planted {
     /// A planned handover goes to the first in-sync replica, whatever that lacks.
     #[cfg(feature = "planted")]
     HandoverToLaggingFollower,
+    /// With `acks=1`, a leader acknowledges a record as soon as it has synced it.
+    #[cfg(feature = "planted")]
+    AckBeforeReceipt,
 }
 
 impl Planted {
+    /// Whether `acks=1` waits for neither the followers nor the controller.
+    pub fn acknowledges_alone(self) -> bool {
+        #[cfg(feature = "planted")]
+        return self == Self::AckBeforeReceipt;
+        #[cfg(not(feature = "planted"))]
+        match self {}
+    }
+
     /// Whether a drain reports no lagging follower.
     pub fn hides_lagging_followers(self) -> bool {
         #[cfg(feature = "planted")]

@@ -27,9 +27,8 @@ impl UnfitNodes {
             return false;
         }
         let partitions = image.topics.iter().flat_map(|topic| {
-            let min_insync = defaults.min_insync(image, &topic.name);
-            let durability = defaults.durability(image, &topic.name);
-            topic.partitions.iter().map(move |partition| (partition, durability.needed_in_sync(partition, min_insync)))
+            let policy = defaults.policy(image, &topic.name);
+            topic.partitions.iter().map(move |partition| (partition, policy.needed_in_sync(partition)))
         });
         let mut hosted = partitions.filter(|(partition, _)| partition.replicas.contains(&id)).peekable();
         let still_serves = |fault| match fault {

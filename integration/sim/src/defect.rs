@@ -66,6 +66,8 @@ impl Defect {
         ("unfenced-comparison", Self::Node(Planted::UnfencedComparison)),
         #[cfg(feature = "planted")]
         ("handover-to-lagging-follower", Self::Node(Planted::HandoverToLaggingFollower)),
+        #[cfg(feature = "planted")]
+        ("ack-before-receipt", Self::Node(Planted::AckBeforeReceipt)),
     ];
 
     /// Looks up a defect by name.

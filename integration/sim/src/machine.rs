@@ -300,7 +300,7 @@ impl Machine {
             offload: Offload::Inline,
             loggers: Loggers::detached(),
             seed,
-            first_format_level: if seed[0] % 2 == 0 { LATEST_FORMAT_LEVEL } else { 1 + i16::from(seed[1] % 4) },
+            first_format_level: if seed[0] % 2 == 0 { LATEST_FORMAT_LEVEL } else { 1 + i16::from(seed[1] % 5) },
             store: None,
             planted: self.planted,
         })

@@ -116,6 +116,7 @@ impl Mode {
             _ if defect.needs_operator() => Self::Operator,
             Some(planted) if planted.forgets_queue_locks() => Self::Queue,
             Some(planted) if planted.omits_deleted_records() || planted.hides_lagging_followers() => Self::Scripted,
+            Some(planted) if planted.acknowledges_alone() => Self::Scenario(Scenario::ShortCuts),
             Some(planted) if planted.cleans_up_foreign_objects() => Self::Combined,
             Some(planted) if planted.shares_follower_budget() => Self::Scarce,
             Some(planted) if planted.skips_missing_head() => Self::Damage,

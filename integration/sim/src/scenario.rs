@@ -19,6 +19,8 @@ pub enum Scenario {
     LastElection,
     /// A new broker has room for only some of its share of the replicas.
     SmallNewDisk,
+    /// Each leader in turn is cut off, and then paused, for less than a session.
+    ShortCuts,
     /// A queue's leader goes into maintenance or stops while workers receive jobs, at short timeouts. An odd seed has
     /// only one node.
     QueueHandovers,
@@ -35,6 +37,7 @@ impl Scenario {
             Self::MovedBroker => scenarios::moved_broker(seed, options),
             Self::LastElection => scenarios::last_election(seed, options),
             Self::SmallNewDisk => scenarios::small_new_disk(seed, options),
+            Self::ShortCuts => scenarios::short_cuts(seed, options),
             Self::QueueHandovers => run_queue_handovers(seed, options),
         }
     }

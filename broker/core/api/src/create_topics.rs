@@ -70,7 +70,9 @@ fn created(cx: &RequestContext, name: ByteString, topic: CreatedTopic) -> Creata
         let configs = Some(Vec::new());
         return CreatableTopicResult { name, topic_id, configs, topic_config_error_code, ..Default::default() };
     }
-    let entries = cx.node.config.with_layers(|layers| describe::topic(&topic.configs, layers, |_| true));
+    let mut entries = cx.node.config.with_layers(|layers| describe::topic(&topic.configs, layers, |_| true));
+    let factor = usize::try_from(topic.replication_factor).unwrap_or(1);
+    super::describe_configs::in_effect::apply_to_topic(&mut entries, &cx.node.image(), &topic.configs, factor);
     let configs = entries.into_iter().map(|entry| CreatableTopicConfigs {
         name: entry.name.into(),
         value: entry.value.map(ByteString::from),

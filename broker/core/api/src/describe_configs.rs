@@ -5,7 +5,7 @@
 //! Sensitive values are never returned. Unlike Kafka, a broker also reports `ssl.certificate.expiry` and
 //! `goatq.node.settings` on request, and reports automatic and capped values as they apply.
 
-mod in_effect;
+pub(crate) mod in_effect;
 
 use std::collections::BTreeMap;
 
@@ -106,13 +106,16 @@ fn topic(cx: &RequestContext, name: &str, options: &DescribeOptions<'_>) -> Resu
         ));
     }
     let image = cx.node.image();
-    if image.topics.by_name(name).is_none() {
+    let Some(topic) = image.topics.by_name(name) else {
         let message = "This server does not host this topic-partition.";
         return Err((ErrorCode::UnknownTopicOrPartition, message.into()));
-    }
+    };
     let none = BTreeMap::new();
     let overrides = image.config(&ConfigResource::topic(name)).unwrap_or(&none);
-    Ok(cx.node.config.with_layers(|layers| describe::topic(overrides, layers, |key| options.includes(key))))
+    let mut entries =
+        cx.node.config.with_layers(|layers| describe::topic(overrides, layers, |key| options.includes(key)));
+    in_effect::apply_to_topic(&mut entries, &image, overrides, topic.partition(0).map_or(1, |it| it.factor()));
+    Ok(entries)
 }
 
 fn broker(cx: &RequestContext, name: &str, options: &DescribeOptions<'_>) -> Result<Vec<Described>, WireError> {

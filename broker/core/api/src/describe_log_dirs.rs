@@ -9,7 +9,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytestring::ByteString;
-use goatq_metadata::durability::Durability;
+use goatq_metadata::durability::{CommitPolicy, Durability};
 use goatq_metadata::image::{AclOperation, MetadataImage};
 use goatq_metadata::topic_name::is_hidden;
 use goatq_partition::PartitionRegistry;
@@ -42,8 +42,8 @@ impl PartitionFilter {
 }
 
 /// Returns how many committed records a replica lacks. Under `fsync-majority`, it lacks those that it has not synced.
-fn current_lag(durability: Option<Durability>, high_watermark: i64, log_end: i64, durable_end: i64) -> i64 {
-    let reached = if durability == Some(Durability::FsyncMajority) { durable_end } else { log_end };
+fn current_lag(durability: Durability, high_watermark: i64, log_end: i64, durable_end: i64) -> i64 {
+    let reached = if durability == Durability::FsyncMajority { durable_end } else { log_end };
     high_watermark.saturating_sub(reached)
 }
 
@@ -70,7 +70,9 @@ fn topics(cx: &DescribeContext, dir_index: usize, dir: &LogDir) -> Vec<DescribeL
         let topic = ByteString::from(topic);
         if cx.requested.contains(&topic, index) {
             let end = cx.partitions.get(&topic, index).map_or(0, |partition| partition.high_watermark());
-            let lag = current_lag(Durability::of(&cx.image, &topic), end, log.log_end_offset(), log.durable_end());
+            let assigned = cx.image.topics.by_name(&topic).and_then(|topic| topic.partition(index));
+            let durability = CommitPolicy::of(&cx.image, &topic).durability(assigned.map_or(1, |it| it.factor()));
+            let lag = current_lag(durability, end, log.log_end_offset(), log.durable_end());
             add(topic, index, &log, lag, false);
         }
     }
@@ -149,7 +151,7 @@ mod tests {
 
     #[test]
     fn unsynced_records_are_lag_only_under_a_majority_of_syncs() {
-        let durabilities = [Some(Durability::FsyncMajority), Some(Durability::PageCache), None];
+        let durabilities = [Durability::FsyncMajority, Durability::PageCache, Durability::Fsync];
         assert_eq!(durabilities.map(|durability| current_lag(durability, 100, 100, 40)), [60, 0, 0]);
     }
 }

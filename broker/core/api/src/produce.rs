@@ -146,7 +146,7 @@ fn start_appends(cx: RequestContext, request: ProduceRequest) -> Stage<impl Futu
     let timeout = if acks == Acks::None { MAX_WAIT_WITHOUT_ACKS } else { timeout };
     let would_duplicate = acks != Acks::None && !is_idempotent;
     // As in Kafka, the timeout starts after the last append.
-    let rule = move || AckRule { acks, deadline: Instant::now() + timeout, would_duplicate };
+    let rule = move || AckRule { acks, appended: Instant::now(), timeout, would_duplicate };
     if !blocks_connection {
         let is_refused = acks == Acks::None && first_failure(&responses).is_some();
         if pending.is_empty() || !waits_for_acks || is_refused {

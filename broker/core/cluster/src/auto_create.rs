@@ -9,6 +9,8 @@ use goatq_config::queue::registry;
 use goatq_config::{BrokerConfig, LiveConfig, schemas};
 use goatq_controller::Controller;
 use goatq_metadata::SubmitError;
+use goatq_metadata::decide::configs::ConfigPair;
+use goatq_metadata::decide::settings::{MIN_ISR, UNSET};
 use goatq_metadata::decide::topics::{CreateTopicError, CreateTopics, NewTopic};
 use goatq_metadata::image::MetadataImage;
 use goatq_protocol::Uuid;
@@ -41,6 +43,7 @@ pub fn new_internal_topic(topic: InternalTopic, config: &BrokerConfig, image: &M
             let settings = &config.transactions;
             let replicas = settings.replication_factor.unwrap_or_else(|| auto_replication_factor(config, image));
             state_topic(
+                image,
                 topic,
                 settings.partitions,
                 (replicas, settings.min_in_sync),
@@ -53,6 +56,7 @@ pub fn new_internal_topic(topic: InternalTopic, config: &BrokerConfig, image: &M
             let replicas = settings.replication_factor.unwrap_or_else(|| auto_replication_factor(config, image));
             let compression = codec(settings.compression_codec);
             state_topic(
+                image,
                 topic,
                 settings.partitions,
                 (replicas, settings.min_in_sync),
@@ -66,24 +70,27 @@ pub fn new_internal_topic(topic: InternalTopic, config: &BrokerConfig, image: &M
 /// Builds a state topic that must survive the loss of a replica. Kafka requires three replicas with two in sync;
 /// here the minimum ISR is capped at the replication factor.
 fn state_topic(
+    image: &MetadataImage,
     topic: InternalTopic,
     partitions: i32,
     (replication_factor, min_in_sync): (i16, i32),
     compression: &str,
     segment_bytes: impl Display,
 ) -> NewTopic {
-    let in_sync = min_in_sync.min(i32::from(replication_factor)).max(1);
-    NewTopic {
-        partitions,
-        replication_factor,
-        configs: vec![
-            ("cleanup.policy".into(), text("compact")),
-            ("compression.type".into(), text(compression)),
-            ("min.insync.replicas".into(), text(&in_sync.to_string())),
-            ("segment.bytes".into(), text(&segment_bytes.to_string())),
-        ],
-        ..NewTopic::named(topic.name())
-    }
+    let mut configs = vec![
+        ("cleanup.policy".into(), text("compact")),
+        ("compression.type".into(), text(compression)),
+        ("segment.bytes".into(), text(&segment_bytes.to_string())),
+    ];
+    configs.extend(min_isr_config(image, min_in_sync, min_in_sync.min(i32::from(replication_factor)).max(1)));
+    NewTopic { partitions, replication_factor, configs, ..NewTopic::named(topic.name()) }
+}
+
+/// Returns the minimum ISR of an internal topic that should have `wanted`, but starts with `minimum`. A minimum of 1
+/// would outlast the topic's growth, so the topic gets the default instead, which follows its replicas.
+fn min_isr_config(image: &MetadataImage, wanted: i32, minimum: i32) -> Option<ConfigPair> {
+    let follows_replicas = minimum == 1 && wanted > 1 && MIN_ISR.cluster_wide(image) == Some(UNSET);
+    (!follows_replicas).then(|| (MIN_ISR.key.into(), text(&minimum.to_string())))
 }
 
 /// Wraps a config value.
@@ -206,11 +213,11 @@ impl AutoCreate {
             ("durability", "fsync"),
             // One change is one batch.
             ("max.message.bytes", "8388608"),
-            ("min.insync.replicas", if replication_factor >= 3 { "2" } else { "1" }),
             ("segment.bytes", "104857600"),
             ("unclean.leader.election.enable", "false"),
         ];
-        let configs = configs.into_iter().map(|(key, value)| (key.into(), text(value))).collect();
+        let min_isr = min_isr_config(&image, 2, if replication_factor >= 3 { 2 } else { 1 });
+        let configs = configs.into_iter().map(|(key, value)| (key.into(), text(value))).chain(min_isr).collect();
         self.create(&image, NewTopic { partitions: 1, replication_factor, configs, ..NewTopic::named(schemas::TOPIC) })
             .await
     }

@@ -5,7 +5,8 @@ mod permits;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use goatq_metadata::image::{ConfigResource, MetadataImage};
+use goatq_metadata::durability::CommitPolicy;
+use goatq_metadata::image::MetadataImage;
 use goatq_net::pool::{ConnectionPool, Resend};
 use goatq_protocol::PartitionId;
 use goatq_protocol::wire::Request;
@@ -119,16 +120,11 @@ impl InterBrokerClient {
     }
 }
 
-/// Finds a partition that commits nothing. If the minimum is not the topic's own, its eligible leaders show that: a
-/// partition has them only below the minimum.
+/// Finds a partition that commits nothing.
 fn first_below_min_isr(image: &MetadataImage, partitions: &[PartitionId]) -> Option<PartitionId> {
     partitions.iter().copied().find(|(topic_id, index)| {
         let Some(topic) = image.topics.any_by_id(topic_id) else { return false };
-        let Some(partition) = topic.partition(*index).filter(|it| it.isr.len() < it.replicas.len()) else {
-            return false;
-        };
-        let minimum = image.configs.value(&ConfigResource::topic(&*topic.name), "min.insync.replicas");
-        let minimum: usize = minimum.and_then(|value| value.trim().parse().ok()).unwrap_or(1);
-        partition.isr.len() < minimum || !partition.elr.is_empty()
+        let policy = CommitPolicy::of(image, &topic.name);
+        topic.partition(*index).is_some_and(|partition| partition.isr.len() < policy.needed_in_sync(partition))
     })
 }

@@ -5,13 +5,13 @@
 
 pub mod auto_create;
 pub mod clocks;
+pub mod confirmations;
 pub mod dialer;
 pub mod fencing;
 pub mod inter_broker;
 pub mod lifecycle;
 pub mod lost;
 pub mod metadata;
-pub mod pauses;
 pub mod peers;
 pub mod probes;
 pub mod quorum;

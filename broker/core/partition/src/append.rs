@@ -327,7 +327,7 @@ impl Partition {
         self.leader.lock().as_ref().is_some_and(Leader::has_too_few)
     }
 
-    async fn wait_at_gate(
+    pub(crate) async fn wait_at_gate(
         &self,
         gate: &Arc<OffsetGate>,
         purgatory: &Arc<Purgatory>,

@@ -36,7 +36,7 @@ pub(crate) struct IsrSummary {
     pub(crate) replicas: usize,
     /// The most replicas that a commit can need, whatever `min.insync.replicas` is.
     pub(crate) max_needed: usize,
-    /// The fewest, which the durability decides.
+    /// The fewest, which the commit rule decides.
     pub(crate) min_needed: usize,
 }
 

@@ -1,12 +1,13 @@
 //! The leader side of a partition: assignments, follower fetches and the ISR.
 
 pub(crate) mod handover;
+mod receipt;
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use goatq_metadata::decide::log_starts::LogStart;
-use goatq_metadata::durability::{ALL_SYNCS, Durability};
+use goatq_metadata::durability::{ALL_SYNCS, CommitPolicy};
 use goatq_metadata::image::PartitionImage;
 use goatq_metadata::planted::Planted;
 use goatq_protocol::Uuid;
@@ -44,17 +45,17 @@ pub struct FetchOrigin {
 pub struct CommitRule {
     /// How many in-sync replicas must have synced a record.
     pub(crate) needed_syncs: usize,
-    /// The smallest ISR that the durability allows.
+    /// The smallest ISR that the durability and an unset `min.insync.replicas` allow.
     pub(crate) min_in_sync: usize,
     /// Whether the partition has eligible leader replicas.
     pub(crate) has_elr: bool,
 }
 
 impl CommitRule {
-    pub fn new(durability: Durability, partition: &PartitionImage) -> Self {
+    pub fn new(policy: CommitPolicy, partition: &PartitionImage) -> Self {
         Self {
-            needed_syncs: durability.needed_syncs(partition),
-            min_in_sync: durability.needed_in_sync(partition, 1),
+            needed_syncs: policy.needed_syncs(partition),
+            min_in_sync: policy.implied_min_insync(partition.factor()),
             has_elr: !partition.elr.is_empty(),
         }
     }
@@ -137,6 +138,8 @@ impl Partition {
             // Release all waiters of the previous epoch.
             self.log_end.restart(self.log().log_end_offset());
             self.durable.restart(self.log().durable_end());
+            self.received.restart(0);
+            self.overdue.store(-1, Ordering::Relaxed);
             // Wake without resetting: committed records stay committed, and a higher watermark may be published
             // concurrently.
             self.high_watermark.nudge();
@@ -152,6 +155,7 @@ impl Partition {
         self.reassigning.store(!adding.is_empty(), Ordering::Release);
         self.adding_local_replica.store(adding.contains(&self.context.node_id), Ordering::Release);
         self.replicated.store(replicas.len() > 1, Ordering::Release);
+        self.has_elr.store(rule.has_elr, Ordering::Release);
         *self.isr_summary.lock() = IsrSummary {
             has_local: isr.contains(&self.context.node_id),
             in_sync: isr.len(),
@@ -184,7 +188,7 @@ impl Partition {
         }
     }
 
-    /// Returns `min.insync.replicas`, or what the durability needs if that is more.
+    /// Returns `min.insync.replicas`, or what the [commit rule](CommitRule) needs if that is more.
     pub fn min_in_sync(&self) -> usize {
         let min_needed = self.isr_summary.lock().min_needed;
         self.config().min_insync_replicas.max(min_needed)
@@ -213,6 +217,10 @@ impl Partition {
         let Some(Effects { high_watermark, proposal }) = effects else { return };
         if leader.as_ref().zip(high_watermark).is_some_and(|(leader, end)| end > leader.synced_by_all()) {
             self.context.counts.majority_commits.add(1);
+        }
+        // Under the lock, so that no offset of this epoch is published in the next.
+        if let Some(leader) = leader.as_ref().filter(|leader| !leader.is_alone()) {
+            self.received.advance(leader.received_by_all());
         }
         drop(leader);
         self.publish(high_watermark);

@@ -159,6 +159,12 @@ pub struct Partition {
     /// Advanced only on a leader that has followers.
     pub(crate) log_end: Arc<OffsetGate>,
     pub(crate) durable: Arc<OffsetGate>,
+    /// On a leader, what it has synced and its in-sync followers have received.
+    pub(crate) received: Arc<OffsetGate>,
+    /// The followers count as slow until they have received this offset.
+    pub(crate) overdue: AtomicI64,
+    /// Whether the partition has eligible leader replicas.
+    pub(crate) has_elr: AtomicBool,
     pub(crate) high_watermark: Arc<OffsetGate>,
     pub(crate) last_stable: Arc<OffsetGate>,
     /// Never advanced. Its waiters are woken when a follower's log start offset changes.
@@ -219,6 +225,9 @@ impl Partition {
             leaders_high_watermark: AtomicI64::new(start),
             log_end: OffsetGate::new(start),
             durable: OffsetGate::new(start),
+            received: OffsetGate::new(0),
+            overdue: AtomicI64::new(-1),
+            has_elr: AtomicBool::new(false),
             high_watermark: OffsetGate::new(start),
             last_stable: OffsetGate::new(start),
             log_starts: OffsetGate::new(0),
@@ -420,8 +429,8 @@ impl Partition {
         }
     }
 
-    pub(crate) fn gates(&self) -> [&Arc<OffsetGate>; 5] {
-        [&self.log_end, &self.durable, &self.high_watermark, &self.last_stable, &self.log_starts]
+    pub(crate) fn gates(&self) -> [&Arc<OffsetGate>; 6] {
+        [&self.log_end, &self.durable, &self.received, &self.high_watermark, &self.last_stable, &self.log_starts]
     }
 
     pub(crate) fn on_poisoned(&self) {

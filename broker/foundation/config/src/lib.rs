@@ -2,7 +2,7 @@
 //!
 //! Names and defaults follow Kafka. Precedence for a broker key, highest first: per-broker dynamic, cluster-wide
 //! dynamic, static (file, environment, `--set`), built-in default. A topic override takes precedence over all of these.
-//! For the settings that elections rely on, the value stored in the metadata replaces the static one.
+//! For retention and the settings that elections rely on, the value stored in the metadata replaces the static one.
 
 pub mod broker;
 mod build;

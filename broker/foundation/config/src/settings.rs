@@ -95,6 +95,8 @@ pub struct Settings {
     defaults: BTreeMap<&'static str, String>,
     /// The values in the metadata that overrule this node's own.
     pub(crate) stored: BTreeMap<&'static str, String>,
+    /// The cluster's values of the settings that delete records. No config of this broker deletes earlier.
+    pub(crate) shared_retention: BTreeMap<&'static str, String>,
     warnings: Vec<Problem>,
     pub references: references::References,
 }

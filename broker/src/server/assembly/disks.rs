@@ -64,11 +64,8 @@ pub(super) fn start(starting: &StartupContext, dirs: &OpenDirs, workers: &Arc<Wo
 
 pub(super) fn start_resigner(background: &Background, node: &Node) {
     let controller = node.controller.clone();
-    let config = node.config.clone();
     let directories = node.directories.clone();
-    background.spawn(
-        Resigner { node_id: node.id, controller, config, directories, partitions: node.partitions.clone() }.run(),
-    );
+    background.spawn(Resigner { node_id: node.id, controller, directories, partitions: node.partitions.clone() }.run());
 }
 
 fn problems(node_id: i32, dirs: &OpenDirs, watch: &StallWatch) -> Vec<Problem> {

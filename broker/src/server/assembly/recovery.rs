@@ -9,7 +9,8 @@ use goatq_cluster::dialer::NodeDialer;
 use goatq_cluster::quorum::transport::Peers;
 use goatq_config::LiveConfig;
 use goatq_controller::recovery::{LocalReplica, PartitionOutcome, PeerState, RecoveryPlan, Survivor};
-use goatq_metadata::durability::{ALL_SYNCS, Durability, Marks};
+use goatq_metadata::decide::TopicDefaults;
+use goatq_metadata::durability::{ALL_SYNCS, Marks};
 use goatq_metadata::entropy::Entropy;
 use goatq_metadata::image::{ConfigResource, MetadataImage, TopicImage};
 use goatq_partition::directories::recovery_thread_count;
@@ -33,8 +34,8 @@ struct Remains<'a> {
     local: &'a LocalReplicas,
     /// The survivor's log directories that were not shut down cleanly.
     crashed_dirs: Vec<Uuid>,
-    /// Applies if the metadata names no durability.
-    default_durability: Durability,
+    /// Apply if the metadata names no durability.
+    defaults: TopicDefaults,
 }
 
 /// Plans a recovery with this node as the survivor, and passes `confirm` a report of what may be lost. Rebuilds the
@@ -123,7 +124,7 @@ async fn recover(
         lost: &lost,
         local: &local,
         crashed_dirs: crashed.map(|dir| dir.directory_id()).collect(),
-        default_durability: if is_synced { Durability::Fsync } else { Durability::PageCache },
+        defaults: TopicDefaults { synced: is_synced, ..TopicDefaults::default() },
     };
     report += &describe_nodes(&peers, &lost)?;
     report += &describe_partitions(survivor.image(), &plan, &remains)?;
@@ -255,7 +256,7 @@ fn unsynced_risk(image: &MetadataImage, topic: &TopicImage, index: i32, remains:
     let log = remains.local.get(&(topic.id, index));
     let survives = |id: i32| if id == remains.survivor { log.is_some() } else { !remains.lost.contains(&id) };
     let absent = partition.replicas.iter().filter(|id| !survives(**id)).count();
-    let needed_syncs = Durability::of(image, &topic.name).unwrap_or(remains.default_durability).needed_syncs(partition);
+    let needed_syncs = remains.defaults.policy(image, &topic.name).needed_syncs(partition);
     let marks = Marks::of(image, (topic.id, index));
     let has_crashed = log.is_some_and(|log| remains.crashed_dirs.contains(&log.directory));
     let may_lack = |id: i32| {
@@ -320,6 +321,9 @@ fn describe_partitions(image: &MetadataImage, plan: &RecoveryPlan, remains: &Rem
 
 #[cfg(test)]
 mod tests {
+    use goatq_metadata::durability::Durability;
+    use goatq_metadata::image::ConfigKind;
+    use goatq_metadata::record::ConfigRecord;
     use goatq_metadata::record::{PartitionRecord, TopicRecord};
     use goatq_metadata::replay::replay;
 
@@ -329,9 +333,16 @@ mod tests {
     const DIRECTORY: Uuid = Uuid::from_u128(2 << 80);
 
     /// Returns what node 1 reports for a partition that is in sync on brokers 1 to 3.
-    fn risk(default_durability: Durability, has_crashed: bool, lost: &[i32]) -> Option<String> {
+    fn risk(durability: Durability, has_crashed: bool, lost: &[i32]) -> Option<String> {
         let mut image = MetadataImage::default();
         replay(&mut image, &TopicRecord { name: "orders".into(), topic_id: TOPIC }.into()).unwrap();
+        let config = ConfigRecord {
+            resource_type: ConfigKind::Topic.id(),
+            resource_name: "orders".into(),
+            key: "durability".into(),
+            value: Some(durability.name().into()),
+        };
+        replay(&mut image, &config.into()).unwrap();
         let partition = PartitionRecord {
             topic_id: TOPIC,
             replicas: vec![1, 2, 3],
@@ -345,7 +356,8 @@ mod tests {
         let local =
             LocalReplicas::from([((TOPIC, 0), LocalReplica { directory: DIRECTORY, end_offset: 36, last_epoch: 0 })]);
         let crashed_dirs = if has_crashed { vec![DIRECTORY] } else { Vec::new() };
-        let remains = Remains { survivor: 1, lost: &lost, local: &local, crashed_dirs, default_durability };
+        let remains =
+            Remains { survivor: 1, lost: &lost, local: &local, crashed_dirs, defaults: TopicDefaults::default() };
         let text = describe_partitions(&image, &RecoveryPlan::new(&image, 1, &lost, &local), &remains).unwrap();
         assert!(text.starts_with("1 of 1 partitions"), "{text}");
         text.lines().find_map(|line| line.strip_prefix("  - orders-0: ")).map(str::to_owned)

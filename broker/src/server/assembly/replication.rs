@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use goatq_cluster::confirmations::Failover;
 use goatq_cluster::dialer::NodeDialer;
 use goatq_cluster::inter_broker::InterBrokerClient;
 use goatq_cluster::lifecycle::{Registration, refresh_metadata, serve_handovers};
@@ -136,15 +137,21 @@ pub(super) fn start_fault_reports(starting: &StartupContext, node: &Node) {
     starting.spawn_until_cancelled(report);
 }
 
-/// Starts the task that notices a pause of this process, on the thread that sends its beacons.
-pub(super) fn watch_pauses(starting: &StartupContext, node: &Node, registration: Registration, runtime: &Handle) {
+/// Starts the task that confirms this broker's leaderships, on the thread that sends its beacons.
+pub(super) fn confirm_leaderships(
+    starting: &StartupContext,
+    node: &Node,
+    registration: Registration,
+    runtime: &Handle,
+) {
     let quorum = &node.config.current().quorum;
     let session = quorum.session_timeout;
     // The last beacon was sent some time before the pause. Without beacons, the controller can still fence this broker
     // together with another, after two election timeouts.
-    let silence = node.config.current().quorum.silence.map_or(Duration::MAX, |silence| silence.timeout / 5 * 4);
+    let silence = quorum.silence.map_or(Duration::MAX, |silence| silence.timeout / 5 * 4);
     let limit = silence.min(quorum.election_timeout).min(session / 2);
-    let watch = node.applied.pauses().clone().watch(limit, session, move || refresh_metadata(registration.clone()));
+    let failover = Failover { limit, session, is_fast: quorum.silence.is_some_and(|silence| silence.fences) };
+    let watch = node.applied.confirmations().clone().run(failover, move || refresh_metadata(registration.clone()));
     let _context = runtime.enter();
     starting.spawn_until_cancelled(watch);
 }

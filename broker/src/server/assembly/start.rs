@@ -337,7 +337,7 @@ async fn start_broker_lifecycle(
     }
     starting.stop.run_until_cancelled(wait_unfenced(registration)).await.transpose()?;
     replication::start_recoveries(starting, node, registration.clone(), repairer);
-    replication::watch_pauses(starting, node, registration.clone(), quorum_runtime);
+    replication::confirm_leaderships(starting, node, registration.clone(), quorum_runtime);
     starting.spawn(send_heartbeats(registration.clone(), starting.health.clone(), cancel.clone()));
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Reports this node's values of the settings that elections rely on, and warns if the stored ones overrule them.
+//! Reports this node's values of the settings that all nodes share, and warns if the stored ones overrule them.
 
 use std::time::Duration;
 
@@ -72,7 +72,7 @@ impl Reporter {
         let image = self.controller.image();
         let warnings = SETTINGS.into_iter().filter_map(|setting| {
             let key = setting.key;
-            let own = setting.in_file(&self.file);
+            let own = setting.in_file(&self.file, image.features.format_level());
             let stored = setting.stored(&image)?;
             let (has_role, role) = match setting.decided_by {
                 Role::Broker => (self.is_broker, "registered broker"),
@@ -81,7 +81,7 @@ impl Reporter {
             let applies = (has_role || self.file.contains_key(key)) && setting.dynamic(&image).is_none();
             (applies && own != stored).then(|| {
                 format!(
-                    "this node's file has {key}={own}, but the cluster keeps {key}={stored} until every {role} has \
+                    "{key} is {own} on this node, but the cluster keeps it {stored} until every {role} has \
                      started with the same new value. `goatq cluster doctor` names the nodes that differ, and \
                      `goatq cluster config set` changes the value at once"
                 )

@@ -334,7 +334,7 @@ impl Admin {
             files: files.map_err(|error| AdminError::new(ErrorKind::Failed, error.to_string()))?,
             brokers: survey.cluster.brokers.iter().map(|broker| broker.id).collect(),
             voters: survey.quorum.iter().flat_map(|quorum| &quorum.voters).map(|voter| voter.id).collect(),
-            stores_settings: self.format_levels().await?.0 >= Gate::ClusterSettings.level(),
+            format_level: self.format_levels().await?.0,
         };
         Ok(nodes.findings())
     }

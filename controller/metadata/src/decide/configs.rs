@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Command, Context, Decision, InvalidConfig, MAX_CONFIGS_PER_REQUEST, MIN_INSYNC_REPLICAS};
 use crate::{
-    durability::Durability,
+    durability::CommitPolicy,
     image::{ConfigKind, ConfigResource, MetadataImage, TopicImage, is_paired_credential},
     record::{ConfigRecord, MetadataRecord, PartitionChangeRecord},
     replay::replayed,
@@ -243,11 +243,11 @@ fn clear_stale_elrs(cx: &Context<'_>, changes: &[MetadataRecord]) -> Vec<Metadat
         return Vec::new();
     }
     let Some(after) = replayed(cx.image, changes) else { return Vec::new() };
-    let min_insync = |topic: &str| cx.defaults.min_insync(&after, topic);
+    let policy = |topic: &str| cx.defaults.policy(&after, topic);
     let cluster_wide = names.iter().any(|name| name.is_empty());
     match cluster_wide {
-        true => clear_elrs(&after, after.topics.all(), min_insync),
-        false => clear_elrs(&after, names.iter().filter_map(|name| after.topics.any_by_name(name)), min_insync),
+        true => clear_elrs(after.topics.all(), policy),
+        false => clear_elrs(names.iter().filter_map(|name| after.topics.any_by_name(name)), policy),
     }
 }
 
@@ -255,16 +255,14 @@ fn clear_stale_elrs(cx: &Context<'_>, changes: &[MetadataRecord]) -> Vec<Metadat
 ///
 /// A leader that keeps its ELR gets a new partition epoch. So it cannot expand the ISR before it knows the minimum.
 pub(super) fn clear_elrs<'a>(
-    image: &MetadataImage,
     topics: impl Iterator<Item = &'a Arc<TopicImage>>,
-    min_insync: impl Fn(&str) -> usize,
+    policy: impl Fn(&str) -> CommitPolicy,
 ) -> Vec<MetadataRecord> {
     let mut records = Vec::new();
     for topic in topics {
-        let durability = Durability::of(image, &topic.name).unwrap_or_default();
-        let minimum = min_insync(&topic.name);
+        let policy = policy(&topic.name);
         for (index, partition) in (0..).zip(&topic.partitions).filter(|(_, it)| it.has_leader() && !it.elr.is_empty()) {
-            let may_commit = partition.isr.len() >= durability.needed_in_sync(partition, minimum);
+            let may_commit = partition.isr.len() >= policy.needed_in_sync(partition);
             let record = PartitionChangeRecord {
                 topic_id: topic.id,
                 partition_id: index,

@@ -105,6 +105,38 @@ pub enum FeatureRefusal {
     /// The request names the feature more than once.
     #[error("The request names the feature more than once.")]
     Duplicate,
+    /// A broker has not run this release since it registered.
+    #[error("Broker {0} has not reported its retention settings. Start it with this release, or remove it.")]
+    NoSettings(i32),
+    /// The level would make one broker's retention apply to all.
+    #[error(
+        "All brokers will share {key}, but broker {} has {:?} and broker {} has {:?}. Restart them with the same value \
+         in their files, or run `goatq cluster config set {key}=VALUE`.",
+        values[0].0, values[0].1, values[1].0, values[1].1
+    )]
+    RetentionDiffers { key: String, values: [(i32, String); 2] },
+    /// The level would stop writes.
+    #[error(
+        "Partition {partition} would get a minimum ISR of {minimum}, but has fewer in-sync replicas. Wait until its \
+         replicas have caught up, or set min.insync.replicas=1 on its topic."
+    )]
+    BelowMinIsr { partition: String, minimum: usize },
+}
+
+impl FeatureUpdate {
+    fn records(&self, cx: &Context<'_>) -> Result<Vec<MetadataRecord>, FeatureRefusal> {
+        if current_level(cx, &self.name) == self.level {
+            return Ok(Vec::new());
+        }
+        if self.name != FORMAT_FEATURE {
+            return Ok(vec![level_record(&self.name, self.level)]);
+        }
+        let mut records = raise_format_level(cx, self.level);
+        if self.level >= Gate::DerivedDefaults.level() && !cx.image.features.allows(Gate::DerivedDefaults) {
+            records.extend(super::derived_defaults::records(cx)?);
+        }
+        Ok(records)
+    }
 }
 
 impl Command for UpdateFeatures {
@@ -119,10 +151,8 @@ impl Command for UpdateFeatures {
                 true => check(update, cx),
                 false => Err(FeatureRefusal::Duplicate),
             };
-            match checked {
-                Ok(()) if current_level(cx, &update.name) == update.level => {}
-                Ok(()) if update.name == FORMAT_FEATURE => records.extend(raise_format_level(cx, update.level)),
-                Ok(()) => records.push(level_record(&update.name, update.level)),
+            match checked.and_then(|()| update.records(cx)) {
+                Ok(new) => records.extend(new),
                 Err(reason) => return Decision::unchanged(Err(refuse(reason))),
             }
         }

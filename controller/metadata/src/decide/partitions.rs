@@ -139,7 +139,7 @@ fn add(
             cx.place(added, factor, rack.as_deref())?
         }
     };
-    let min_insync = cx.durability(&topic.name).min_insync(factor, cx.min_insync(&topic.name));
+    let min_insync = cx.policy(&topic.name).min_insync(factor);
     (current..)
         .zip(replicas)
         .map(|(partition, replicas)| Ok(new_partition(cx.image, (existing.id, partition), replicas, min_insync)?))

@@ -1,4 +1,4 @@
-//! The static settings that elections rely on. All nodes take them from the metadata.
+//! The static settings that elections rely on, or that delete records. All nodes take them from the metadata.
 //!
 //! Each node records what its file says. The files of the nodes that act on a setting decide its stored value:
 //!
@@ -15,15 +15,26 @@ use serde::{Deserialize, Serialize};
 use super::configs::clear_elrs;
 use super::subjects::{CLUSTER_SETTINGS, NODE_SETTINGS};
 use super::{LOG_DURABILITY, MIN_INSYNC_REPLICAS, TopicDefaults, syncs};
-use crate::durability::Durability;
+use crate::durability::{CommitPolicy, Durability};
+use crate::format::Gate;
 use crate::image::{ConfigResource, MetadataImage};
 use crate::record::MetadataRecord;
 
-/// The values of [`SETTINGS`] that a node's static configuration sets, in canonical form.
+/// The values of [`SETTINGS`] that a node's static configuration sets, in canonical form. A broker also reports its
+/// defaults of [`RETENTION`], and what it sets of [`STATE_MIN_ISRS`].
 pub type FileSettings = BTreeMap<String, String>;
 
 /// The key under which DescribeConfigs returns the nodes' [`FileSettings`] by node id, as JSON, on request.
 pub const NODE_SETTINGS_KEY: &str = "goatq.node.settings";
+
+/// The stored value of a setting that no file has, and whose default follows each partition.
+pub const UNSET: &str = "unset";
+
+/// The internal topics whose minimum ISR has a broker key, with that key.
+pub const STATE_MIN_ISRS: [(&str, &str); 2] = [
+    ("__share_group_state", "share.coordinator.state.topic.min.isr"),
+    ("__transaction_state", "transaction.state.log.min.isr"),
+];
 
 /// The nodes that act on a setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,31 +47,61 @@ pub enum Role {
 #[derive(Clone, Copy, Debug)]
 pub struct Setting {
     pub key: &'static str,
+    /// The value of a file without the line. For some keys, that is [`UNSET`] from level 6 on.
     pub default: &'static str,
     pub decided_by: Role,
+    /// From when the metadata stores it.
+    pub gate: Gate,
     /// Ranks a value. A higher one loses fewer records.
-    safety: fn(&str) -> u32,
+    safety: fn(&str) -> u64,
 }
 
 pub const MIN_ISR: Setting = Setting {
     key: MIN_INSYNC_REPLICAS,
     default: "1",
     decided_by: Role::Broker,
-    safety: |value| value.parse().unwrap_or(0),
+    gate: Gate::ClusterSettings,
+    // An unset minimum is between 1 and 2.
+    safety: |value| value.parse().map_or(3, |minimum: u64| 2 * minimum),
 };
 pub const DURABILITY: Setting = Setting {
     key: LOG_DURABILITY,
     default: "fsync",
     decided_by: Role::Broker,
-    safety: |value| Durability::parse(value).map_or(0, |durability| durability as u32),
+    gate: Gate::ClusterSettings,
+    safety: |value| match Durability::parse(value) {
+        Some(Durability::PageCache) => 0,
+        Some(Durability::FsyncMajority) => 1,
+        None => 2,
+        Some(Durability::Fsync) => 3,
+    },
 };
 pub const UNCLEAN_ELECTION: Setting = Setting {
     key: "unclean.leader.election.enable",
     default: "false",
     decided_by: Role::Voter,
+    gate: Gate::ClusterSettings,
     safety: |value| (value == "false").into(),
 };
-pub const SETTINGS: [Setting; 3] = [MIN_ISR, DURABILITY, UNCLEAN_ELECTION];
+const RETENTION_MS: Setting = Setting {
+    key: "log.retention.ms",
+    default: "604800000",
+    decided_by: Role::Broker,
+    gate: Gate::DerivedDefaults,
+    // A negative value is no limit.
+    safety: |value| value.trim().parse().unwrap_or(u64::MAX),
+};
+const RETENTION_BYTES: Setting = Setting { key: "log.retention.bytes", default: "-1", ..RETENTION_MS };
+const CLEANUP_POLICY: Setting = Setting {
+    key: "log.cleanup.policy",
+    default: "delete",
+    safety: |value| 2 * u64::from(!value.contains("compact")) + u64::from(!value.contains("delete")),
+    ..RETENTION_MS
+};
+/// The settings that delete records.
+pub const RETENTION: [Setting; 3] = [RETENTION_MS, RETENTION_BYTES, CLEANUP_POLICY];
+pub const SETTINGS: [Setting; 6] =
+    [MIN_ISR, DURABILITY, UNCLEAN_ELECTION, RETENTION_MS, RETENTION_BYTES, CLEANUP_POLICY];
 
 impl Setting {
     /// Returns the value that replaces those of the nodes' files.
@@ -78,19 +119,36 @@ impl Setting {
         self.dynamic(image).or_else(|| self.stored(image))
     }
 
-    /// Returns a file's value, or the default.
-    pub fn in_file(self, file: &FileSettings) -> &str {
-        file.get(self.key).map_or(self.default, String::as_str)
+    /// Returns a file's value, or the default at a format level.
+    pub fn in_file(self, file: &FileSettings, level: i16) -> &str {
+        let is_derived = level >= Gate::DerivedDefaults.level() && [MIN_ISR.key, DURABILITY.key].contains(&self.key);
+        file.get(self.key).map_or(if is_derived { UNSET } else { self.default }, String::as_str)
+    }
+
+    /// Whether a value of one of [`RETENTION`] deletes any record earlier than `other` does.
+    pub fn deletes_earlier(self, value: &str, other: &str) -> bool {
+        if self.key == CLEANUP_POLICY.key {
+            return ["compact", "delete"].iter().any(|policy| value.contains(policy) && !other.contains(policy));
+        }
+        (self.safety)(value) < (self.safety)(other)
+    }
+
+    pub(super) fn store(self, value: &str) -> MetadataRecord {
+        CLUSTER_SETTINGS.set(&self.key.to_owned(), Some(&value.to_owned()))
     }
 
     /// Returns the value to store, or `None` to leave things as they are.
-    fn choose<'a>(
+    pub(super) fn choose<'a>(
         self,
         image: &MetadataImage,
         voters: &BTreeSet<i32>,
         files: &'a BTreeMap<i32, FileSettings>,
         is_forming: bool,
     ) -> Option<&'a str> {
+        if !image.features.allows(self.gate) {
+            return None;
+        }
+        let level = image.features.format_level();
         // A fenced broker may be gone, so the first value does not wait for it. It reports before it serves.
         let is_first = is_forming || self.stored(image).is_none();
         let brokers = image.brokers.iter().filter(|it| !is_first || !it.fenced || files.contains_key(&it.id));
@@ -98,7 +156,8 @@ impl Setting {
             Role::Broker => brokers.map(|broker| broker.id).collect(),
             Role::Voter => voters.iter().copied().collect(),
         };
-        let values: Vec<&str> = nodes.iter().map(|id| Some(self.in_file(files.get(id)?))).collect::<Option<_>>()?;
+        let values: Vec<&str> =
+            nodes.iter().map(|id| Some(self.in_file(files.get(id)?, level))).collect::<Option<_>>()?;
         let safest = values.iter().copied().max_by_key(|value| (self.safety)(value))?;
         (is_first || values.iter().all(|value| *value == safest)).then_some(safest)
     }
@@ -144,13 +203,14 @@ impl ReportSettings {
             if setting.stored(image) == Some(value) {
                 continue;
             }
-            records.push(CLUSTER_SETTINGS.set(&setting.key.to_owned(), Some(&value.to_owned())));
+            records.push(setting.store(value));
             if setting.key == MIN_ISR.key && setting.dynamic(image).is_none() {
-                let inherits = |name: &str| image.configs.value(&ConfigResource::topic(name), setting.key).is_none();
                 // Before the first value, each leader has committed under the minimum of its own file.
                 let is_first = is_forming || setting.stored(image).is_none();
-                let minimum = if is_first { 1 } else { value.parse().unwrap_or(1) };
-                records.extend(clear_elrs(image, image.topics.all().filter(|it| inherits(&it.name)), |_| minimum));
+                let min_insync = if is_first { Some(1) } else { value.parse().ok() };
+                let inherits = |name: &str| image.configs.value(&ConfigResource::topic(name), setting.key).is_none();
+                let policy = |name: &str| CommitPolicy { min_insync, ..CommitPolicy::of(image, name) };
+                records.extend(clear_elrs(image.topics.all().filter(|it| inherits(&it.name)), policy));
             }
         }
         records.extend(syncs::on_config_changes(image, &TopicDefaults::default(), &records));

@@ -9,37 +9,45 @@ use goatq_protocol::Uuid;
 use serde::{Deserialize, Serialize};
 
 use super::brokers::{UnknownBroker, registered};
+use super::settings::{MIN_ISR, UNCLEAN_ELECTION};
 use super::{Command, Context, DURABILITY, Decision, LOG_DURABILITY, MAX_PARTITIONS_PER_REQUEST, TopicDefaults};
-use crate::durability::Marks;
+use crate::durability::{CommitPolicy, Marks};
 use crate::election::Change;
 use crate::image::MetadataImage;
 use crate::record::MetadataRecord;
 use crate::replay::replayed;
 
-/// Returns the records that must follow `changes` in the same entry, for the topics whose durability they change.
+/// Returns the records that must follow `changes` in the same entry, for the partitions whose durability or implied
+/// minimum ISR they change. The stored settings have the keys of the configs, so they count too.
 pub(super) fn on_config_changes(
     before: &MetadataImage,
     defaults: &TopicDefaults,
     changes: &[MetadataRecord],
 ) -> Vec<MetadataRecord> {
-    let sets_durability = |record: &MetadataRecord| match record {
-        MetadataRecord::Config(record) => [DURABILITY, LOG_DURABILITY].contains(&&*record.key),
+    let sets_policy = |record: &MetadataRecord| match record {
+        MetadataRecord::Config(record) => {
+            [DURABILITY, LOG_DURABILITY, MIN_ISR.key, UNCLEAN_ELECTION.key].contains(&&*record.key)
+        }
         _ => false,
     };
     let mut records = Vec::new();
-    if !changes.iter().any(sets_durability) {
+    if !changes.iter().any(sets_policy) {
         return records;
     }
     let Some(after) = replayed(before, changes) else { return records };
     for topic in after.topics.all() {
-        let former = defaults.durability(before, &topic.name);
-        let durability = defaults.durability(&after, &topic.name);
-        if former == durability {
+        let former = defaults.policy(before, &topic.name);
+        let policy = defaults.policy(&after, &topic.name);
+        if former == policy {
             continue;
         }
-        let min_insync = defaults.min_insync(&after, &topic.name);
         for (index, partition) in (0..).zip(&topic.partitions) {
-            let change = Change::of(partition, min_insync).under(durability, Marks::of(&after, (topic.id, index)));
+            let factor = partition.factor();
+            let rule = |policy: CommitPolicy| (policy.durability(factor), policy.implied_min_insync(factor));
+            if rule(former) == rule(policy) {
+                continue;
+            }
+            let change = Change::of(partition, policy, Marks::of(&after, (topic.id, index)));
             let change = change.changed_from(former).completed(|replica| after.brokers.may_lead(replica));
             records.extend(change.records(topic, index));
         }

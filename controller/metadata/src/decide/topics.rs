@@ -10,14 +10,13 @@ use goatq_protocol::Uuid;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Command, Context, DURABILITY, Decision, InvalidConfig, MAX_CONFIGS_PER_REQUEST, MAX_PARTITIONS_PER_REQUEST,
-    MIN_INSYNC_REPLICAS,
+    Command, Context, Decision, InvalidConfig, MAX_CONFIGS_PER_REQUEST, MAX_PARTITIONS_PER_REQUEST,
     configs::{MAX_VALUE, config_record},
     partitions::new_partition,
 };
 use crate::{
     balance::LEADER_RACK,
-    durability::Durability,
+    durability::CommitPolicy,
     image::{ConfigResource, TopicImage},
     placement::{self, AssignmentError, PlacementError},
     record::{MetadataRecord, RemoveTopicRecord, TopicRecord},
@@ -196,10 +195,7 @@ fn create(
     records.push(TopicRecord { name: topic.name.clone(), topic_id: id }.into());
     let resource = ConfigResource::topic(&*topic.name);
     records.extend(created.configs.iter().map(|(key, value)| config_record(&resource, key, Some(value))));
-    let topic_override = created.configs.get(MIN_INSYNC_REPLICAS).and_then(|value| value.trim().parse().ok());
-    let min_insync = topic_override.unwrap_or_else(|| cx.min_insync(&topic.name));
-    let durability = created.configs.get(DURABILITY).and_then(|value| Durability::parse(value));
-    let min_insync = durability.unwrap_or_else(|| cx.durability(&topic.name)).min_insync(factor, min_insync);
+    let min_insync = CommitPolicy::with_configs(cx.image, Some(&created.configs), cx.defaults).min_insync(factor);
     for (partition, replicas) in (0..).zip(replicas) {
         records.push(new_partition(cx.image, (id, partition), replicas, min_insync)?.into());
     }

@@ -6,7 +6,7 @@ use goatq_protocol::Uuid;
 
 use super::{Change, RestartState};
 use crate::decide::subjects::REPLICA_MARKS;
-use crate::durability::{ALL_SYNCS, Durability, Loss, Marks};
+use crate::durability::{ALL_SYNCS, CommitPolicy, Durability, Loss, Marks};
 use crate::image::TopicImage;
 use crate::record::{IncompletePartitionRecord, MetadataRecord, PartitionChangeRecord};
 
@@ -16,12 +16,6 @@ fn lower(numbers: &mut BTreeMap<i32, usize>, replica: i32, syncs: usize) {
 }
 
 impl Change<'_> {
-    /// Sets the topic's durability and the partition's marks. Call this first.
-    #[must_use]
-    pub fn under(self, durability: Durability, marks: Marks) -> Self {
-        Self { durability, marks_before: marks.clone(), marks, ..self }
-    }
-
     /// Like [`Self::restarted`], for a replica that has also lost whatever it had not synced.
     #[must_use]
     pub fn crashed(mut self, replica: i32, reported: RestartState, alive: impl Fn(i32) -> bool) -> Self {
@@ -30,12 +24,12 @@ impl Change<'_> {
         self.restarted(replica, if is_torn { reported.max(RestartState::Torn) } else { reported }, alive)
     }
 
-    /// Follows a change of the topic's durability. The new partition epoch voids the proposals of a leader that has
+    /// Follows a change of the topic's policy. The new partition epoch voids the proposals of a leader that has
     /// not applied it.
     #[must_use]
-    pub fn changed_from(mut self, former: Durability) -> Self {
+    pub fn changed_from(mut self, former: CommitPolicy) -> Self {
         self.note_former_syncs(former.needed_syncs(self.before));
-        if self.durability == Durability::PageCache {
+        if self.durability() == Durability::PageCache {
             self.marks.changing.clear();
         }
         self.in_new_partition_epoch()
@@ -85,9 +79,13 @@ impl Change<'_> {
         &self.marks
     }
 
+    fn durability(&self) -> Durability {
+        self.policy.durability(self.before.factor())
+    }
+
     /// Returns the numbers of syncs with which a replica's unsynced records may have been committed.
     fn syncs_of(&self, replica: i32) -> [usize; 2] {
-        [self.durability.needed_syncs(self.before), self.marks.former_syncs(replica).unwrap_or(ALL_SYNCS)]
+        [self.policy.needed_syncs(self.before), self.marks.former_syncs(replica).unwrap_or(ALL_SYNCS)]
     }
 
     pub(super) fn mark_crash(&mut self, replica: i32) {
@@ -101,7 +99,7 @@ impl Change<'_> {
     /// Marks a replica that may have lost synced records, if a comparison could rely on them.
     pub(super) fn mark_loss(&mut self, replica: i32, state: RestartState) {
         self.mark_crash(replica);
-        if self.durability == Durability::FsyncMajority || !self.marks.is_empty() {
+        if self.durability() == Durability::FsyncMajority || !self.marks.is_empty() {
             let loss = if state == RestartState::Unknown { Loss::Certain } else { Loss::Possible };
             let known = self.marks.lossy.entry(replica).or_insert(loss);
             *known = loss.max(*known);
@@ -110,7 +108,7 @@ impl Change<'_> {
 
     /// If commits need more syncs than before, the former number holds for each replica until it confirms the change.
     pub(super) fn note_former_syncs(&mut self, former: usize) {
-        if former < self.durability.needed_syncs(&self.after) {
+        if former < self.policy.needed_syncs(&self.after) {
             self.before.replicas.iter().for_each(|replica| lower(&mut self.marks.changing, *replica, former));
             self.marks.changed_in = self.before.partition_epoch.saturating_add(1);
         }

@@ -18,6 +18,10 @@ fn partition(leader: i32, replicas: &[i32], isr: &[i32], elr: &[i32]) -> Partiti
     }
 }
 
+fn change_of(partition: &PartitionImage, min_insync: usize) -> Change<'_> {
+    Change::of(partition, CommitPolicy::fixed(crate::durability::Durability::Fsync, min_insync), Marks::default())
+}
+
 fn all(_: i32) -> bool {
     true
 }
@@ -49,7 +53,7 @@ fn only_replicas_in_sync_lead_without_loss() {
 #[test]
 fn unclean_election_resets_the_isr() {
     let state = partition(NO_LEADER, &[1, 2, 3], &[2], &[3]);
-    let mut change = Change::of(&state, 1);
+    let mut change = change_of(&state, 1);
     change.elect(|id| id == 1, ElectionType::Unclean);
     let record = change.record(Uuid::ZERO, 0).unwrap();
     assert_eq!((record.leader, record.isr, record.elr), (1, Some(vec![1]), Some(vec![])));
@@ -58,56 +62,56 @@ fn unclean_election_resets_the_isr() {
 #[test]
 fn leader_from_the_elr_is_the_only_isr_member() {
     let state = partition(NO_LEADER, &[1, 2, 3], &[2], &[3]);
-    let record = Change::of(&state, 2).ready(|id| id == 3).record(Uuid::ZERO, 0).unwrap();
+    let record = change_of(&state, 2).ready(|id| id == 3).record(Uuid::ZERO, 0).unwrap();
     assert_eq!((record.leader, record.isr, record.elr), (3, Some(vec![3]), Some(vec![2])));
 }
 
 #[test]
 fn replica_joins_the_elr_when_isr_drops_below_minimum() {
     let state = partition(1, &[1, 2, 3], &[1, 2], &[]);
-    let record = Change::of(&state, 2).offline(2, |id| id != 2).record(Uuid::ZERO, 0).unwrap();
+    let record = change_of(&state, 2).offline(2, |id| id != 2).record(Uuid::ZERO, 0).unwrap();
     assert_eq!((record.leader, record.isr, record.elr), (NO_LEADER_CHANGE, Some(vec![1]), Some(vec![2])));
     let restarted =
-        |returning| Change::of(&state, 2).restarted(2, returning, |id| id != 2).record(Uuid::ZERO, 0).unwrap();
+        |returning| change_of(&state, 2).restarted(2, returning, |id| id != 2).record(Uuid::ZERO, 0).unwrap();
     let complete = restarted(RestartState::Complete);
     assert_eq!((complete.isr, complete.elr), (Some(vec![1]), Some(vec![2])));
     for lossy in [RestartState::Torn, RestartState::Unknown] {
         assert_eq!((restarted(lossy).isr, restarted(lossy).elr), (Some(vec![1]), None));
     }
     // With min.insync.replicas=1 the ELR stays empty.
-    let enough = Change::of(&state, 1).offline(2, |id| id != 2).record(Uuid::ZERO, 0).unwrap();
+    let enough = change_of(&state, 1).offline(2, |id| id != 2).record(Uuid::ZERO, 0).unwrap();
     assert_eq!((enough.isr, enough.elr), (Some(vec![1]), None));
 }
 
 #[test]
 fn elr_is_cleared_when_isr_reaches_minimum() {
     let state = partition(1, &[1, 2, 3], &[1], &[2]);
-    let record = Change::of(&state, 2).in_sync(vec![1, 3], all).record(Uuid::ZERO, 0).unwrap();
+    let record = change_of(&state, 2).in_sync(vec![1, 3], all).record(Uuid::ZERO, 0).unwrap();
     assert_eq!((record.isr, record.elr), (Some(vec![1, 3]), Some(vec![])));
-    let dead = Change::of(&state, 2).offline(1, |id| id == 2).record(Uuid::ZERO, 0).unwrap();
+    let dead = change_of(&state, 2).offline(1, |id| id == 2).record(Uuid::ZERO, 0).unwrap();
     assert_eq!((dead.leader, dead.isr, dead.elr), (2, Some(vec![2]), Some(vec![1])));
 }
 
 #[test]
 fn leader_that_leaves_the_isr_is_replaced() {
     let state = partition(1, &[1, 2, 3], &[1, 2, 3], &[]);
-    let record = Change::of(&state, 2).in_sync(vec![2, 3], |id| id != 2).record(Uuid::ZERO, 0).unwrap();
+    let record = change_of(&state, 2).in_sync(vec![2, 3], |id| id != 2).record(Uuid::ZERO, 0).unwrap();
     assert_eq!((record.leader, record.isr, record.unclean), (3, Some(vec![2, 3]), false));
 }
 
 #[test]
 fn restart_of_the_only_replica_bumps_the_leader_epoch() {
     let state = partition(1, &[1], &[1], &[]);
-    let record = Change::of(&state, 1).offline(1, |_| false).ready(all).record(Uuid::ZERO, 7).unwrap();
+    let record = change_of(&state, 1).offline(1, |_| false).ready(all).record(Uuid::ZERO, 7).unwrap();
     assert_eq!((record.partition_id, record.leader, record.isr), (7, 1, None));
-    let fenced = Change::of(&state, 1).offline(1, |_| false).record(Uuid::ZERO, 7).unwrap();
+    let fenced = change_of(&state, 1).offline(1, |_| false).record(Uuid::ZERO, 7).unwrap();
     assert_eq!((fenced.leader, fenced.isr), (NO_LEADER, None));
 }
 
 #[test]
 fn fencing_an_out_of_sync_follower_changes_nothing() {
     let state = partition(1, &[1, 2], &[1], &[]);
-    assert_eq!(Change::of(&state, 1).offline(2, |id| id == 1).ready(all).record(Uuid::ZERO, 0), None);
+    assert_eq!(change_of(&state, 1).offline(2, |id| id == 1).ready(all).record(Uuid::ZERO, 0), None);
 }
 
 proptest! {
@@ -125,7 +129,7 @@ proptest! {
         let of = partition(leader, &[1, 2, 3, 4], &isr, &[]);
         let others = |id: i32| id != gone && alive[id as usize];
         let now = |id: i32| if id == gone { back } else { alive[id as usize] };
-        let mut change = Change::of(&of, 1).offline(gone, others);
+        let mut change = change_of(&of, 1).offline(gone, others);
         if back {
             change = change.ready(now);
         }
@@ -144,7 +148,7 @@ proptest! {
 #[test]
 fn last_isr_member_restarts() {
     let restart = |state: &PartitionImage, returning| {
-        let change = Change::of(state, 2).restarted(1, returning, |id| id == 3).ready(|id| id != 2);
+        let change = change_of(state, 2).restarted(1, returning, |id| id == 3).ready(|id| id != 2);
         let record = change.record(Uuid::ZERO, 0).unwrap();
         (record.leader, record.isr, record.elr, record.last_known_elr)
     };
@@ -174,7 +178,7 @@ fn a_move_waits_for_a_replica_that_stays_only_if_the_isr_would_suffer() {
         (&[1, 4], &[2, 3, 4], 1, false),
     ] {
         let state = partition(3, &[1, 2, 3], &[3], &[]);
-        let change = Change::of(&state, min_insync).reassigned(Reassigned::to(&state, target), |_| Uuid::ZERO);
+        let change = change_of(&state, min_insync).reassigned(Reassigned::to(&state, target), |_| Uuid::ZERO);
         let change = change.in_sync(isr.to_vec(), all).completed(all);
         assert_eq!(change.after.replicas == target, completes, "{target:?} {isr:?} {min_insync}");
         assert!(change.isr().contains(&change.leader()));

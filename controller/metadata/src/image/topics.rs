@@ -79,10 +79,15 @@ impl PartitionImage {
         self.replicas.iter().copied().filter(|replica| !self.adding_replicas.contains(replica)).collect()
     }
 
+    /// Returns the number of [assigned replicas](Self::assigned_replicas).
+    pub fn factor(&self) -> usize {
+        self.replicas.len().saturating_sub(self.adding_replicas.len())
+    }
+
     /// Returns the ISR size that commits need: `min_insync`, or the replication factor if that is lower. Replicas that
     /// are being added do not count, so a reassignment stops no writes.
     pub fn needed_in_sync(&self, min_insync: usize) -> usize {
-        min_insync.min(self.replicas.len().saturating_sub(self.adding_replicas.len()))
+        min_insync.min(self.factor())
     }
 }
 

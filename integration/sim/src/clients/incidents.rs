@@ -51,6 +51,8 @@ pub(crate) struct Clients {
     pub(crate) shared: Rc<Shared>,
     /// The node that is paused.
     pub(crate) paused: Cell<Option<i32>>,
+    /// Whether every record that is acknowledged with `acks=1` must survive.
+    pub(crate) guards_acks_one: Cell<bool>,
     env: Rc<Env>,
     seeds: RefCell<StdRng>,
     sent: Cell<u32>,
@@ -92,6 +94,7 @@ impl Clients {
         Rc::new(Self {
             shared: Shared::new(config, env.clone(), seed),
             paused: Cell::default(),
+            guards_acks_one: Cell::default(),
             env,
             seeds: StdRng::seed_from_u64(seed).into(),
             sent: Cell::default(),
@@ -213,9 +216,9 @@ impl Clients {
         }
         if acks == ACKS_ALL && key.0 != EXPIRING {
             history.acknowledged(now, key, result.base_offset, &[value]);
-        } else if is_leader_paused {
+        } else if is_leader_paused || (acks == 1 && self.guards_acks_one.get()) {
             // Any other record with `acks=1` may be lost when its leader changes, as in Kafka.
-            history.trace.note(now, format_args!("acked after a pause {key:?} {} {value:?}", result.base_offset));
+            history.trace.note(now, format_args!("acked with acks=1 {key:?} {} {value:?}", result.base_offset));
             history.seen(now, key, result.base_offset, value);
         }
         Some(())

@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use goatq_metadata::format::Gate;
 use goatq_metadata::image::PartitionImage;
 use goatq_traffic::history::{History, PartitionKey};
 
@@ -105,7 +106,8 @@ impl Availability {
         let is_healthy = |id: &i32| cluster.is(*id, Condition::Healthy);
         let mut replicas = current.replicas.clone();
         replicas.retain(|id| !current.adding_replicas.contains(id));
-        let needed = cluster.layout.min_insync.min(replicas.len());
+        let default = if replicas.len() >= 3 && cluster.image.features.allows(Gate::DerivedDefaults) { 2 } else { 1 };
+        let needed = cluster.layout.min_insync.max(default).min(replicas.len());
         if !cluster.has_quorum() {
             let mut isr = current.isr.clone();
             isr.retain(|id| !cluster.is(*id, Condition::HandedOver));

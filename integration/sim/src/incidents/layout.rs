@@ -41,6 +41,7 @@ pub(super) struct Layout {
     pub(super) topology: Topology,
     /// The replication factor of each topic, in ascending order.
     pub(super) factors: [i16; TOPICS.len()],
+    /// 1 leaves the line out of the files.
     pub(super) min_insync: usize,
     pub(super) has_racks: bool,
     /// If the disks are nearly full, the space for further records on each.

@@ -33,7 +33,11 @@ pub(super) enum Step {
     Break(Fault),
     /// These brokers lose calls from or to the other brokers. Clients and the controller port are not affected.
     Cut(Vec<i32>, Calls, Action),
-    /// Ends every `Break` and `Cut`.
+    /// The node loses all calls from and to the other nodes. Clients still reach it.
+    Isolate(i32),
+    /// Whether every record that is acknowledged with `acks=1` must survive.
+    Guard(bool),
+    /// Ends every `Break`, `Cut` and `Isolate`.
     Mend,
     SetClock(i32, i64),
     /// Adds a broker's machine, whose disk may be small.
@@ -76,9 +80,15 @@ pub(super) fn fault(cluster: &Cluster, rng: &mut StdRng) -> Vec<Step> {
             steps.extend(come_back(cluster, node, rng));
             steps
         }
+        8 if topology.voters.len() > 1 => vec![Isolate(broker), Wait(3), Mend],
         _ => outage(cluster, rng),
     };
     steps.extend([Hold(2), Settle]);
+    // Distant followers do not keep up, and a fault that outlasts the session may lose such records, as in Kafka.
+    if matches!(steps[..], [Pause(_) | Isolate(_), Wait(_), ..]) && topology.round_trip.is_zero() {
+        steps.splice(0..0, [Guard(true), Wait(1)]);
+        steps.push(Guard(false));
+    }
     steps
 }
 

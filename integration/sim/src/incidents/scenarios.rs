@@ -100,6 +100,18 @@ pub(crate) fn small_new_disk(seed: u64, options: Options) -> (Report, String) {
     })
 }
 
+/// Producers with `acks=1` still reach a leader that the other nodes have replaced.
+pub(crate) fn short_cuts(seed: u64, options: Options) -> (Report, String) {
+    play(seed, layout(&[1, 2, 3], &[1, 2, 3], [2, 3, 3]), options, |run| {
+        run.take(Guard(true))?;
+        for id in 1..=3 {
+            run.go_through(vec![Isolate(id), Wait(4), Mend, Hold(2), Settle, Wait(4)])?;
+            run.go_through(vec![Pause(id), Wait(3), Resume(id), Hold(2), Settle, Wait(4)])?;
+        }
+        require(has_logged("it was silent"), "a leader is replaced before its session ends")
+    })
+}
+
 fn layout(voters: &[i32], brokers: &[i32], factors: [i16; 3]) -> Layout {
     let topology = Topology { metadata_dir: METADATA, ..Topology::new(voters, brokers) };
     Layout { topology, factors, min_insync: 1, has_racks: false, free_bytes: None }

@@ -30,6 +30,8 @@ impl Run {
             }
             Step::Break(fault) => self.inject(fault),
             Step::Cut(brokers, calls, action) => self.cut(&brokers, calls, action),
+            Step::Isolate(id) => self.isolate(id),
+            Step::Guard(is_on) => self.clients.guards_acks_one.set(is_on),
             Step::Mend => self.mend(),
             Step::SetClock(id, by_ms) => self.cluster.member(id).machine.jump_clock(by_ms),
             Step::Add(id, disk_bytes) => {
@@ -107,6 +109,16 @@ impl Run {
                     self.cluster.rules.push(rule(other, id));
                 }
             }
+        }
+        self.cluster.apply_rules();
+    }
+
+    fn isolate(&mut self, id: i32) {
+        self.cluster.afflict(id, Condition::Faulty);
+        for other in self.cluster.layout.topology.nodes().into_iter().filter(|other| *other != id) {
+            self.cluster
+                .rules
+                .extend(Fault { node: id, kind: Kind::Blocked(Calls::Between(other), None, Action::Drop) }.rules());
         }
         self.cluster.apply_rules();
     }

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use goatq_metadata::durability::{Durability, Marks};
+use goatq_metadata::durability::{CommitPolicy, Durability, Marks};
 use goatq_metadata::image::MetadataImage;
 use goatq_partition::Partition;
 use goatq_protocol::Uuid;
@@ -70,7 +70,9 @@ impl Committed {
 }
 
 fn has_majority(image: &MetadataImage, replica: &Partition) -> bool {
-    Durability::of(image, replica.topic()) == Some(Durability::FsyncMajority)
+    let assigned = image.topics.any_by_id(&replica.topic_id()).and_then(|topic| topic.partition(replica.index()));
+    let factor = assigned.map_or(0, |assigned| assigned.factor());
+    CommitPolicy::of(image, replica.topic()).durability(factor) == Durability::FsyncMajority
 }
 
 /// Returns the partition epoch, if commits must wait for every in-sync disk.

@@ -58,13 +58,13 @@ impl Simulation {
         self.majority = Some(Majority::default());
         self.invariants.push(Box::new(MajorityHasSynced::default()));
         self.extra_load += AIMING_TIME;
-        let is_default = self.rng.random_bool(0.8);
-        if is_default {
+        let is_in_files = self.rng.random_bool(0.4);
+        if is_in_files {
             for machine in self.machines.iter().chain(self.joining.as_ref().map(|(machine, _)| machine)) {
                 machine.state.lock().operator.settings.push(("log.durability", "fsync-majority".to_owned()));
             }
         }
-        if is_default && self.rng.random_bool(0.25) {
+        if is_in_files && self.rng.random_bool(0.25) {
             return;
         }
         let mut topics = COORDINATOR_TOPICS.to_vec();

@@ -94,6 +94,11 @@ fn a_replica_that_has_just_arrived_takes_space() {
 }
 
 #[test]
+fn a_short_cut_or_pause_of_a_leader_loses_no_record_with_acks_one() {
+    scenario("short-cuts");
+}
+
+#[test]
 fn clients_that_use_up_the_memory_do_not_stop_the_others() {
     simulator(&["run", "--scarce", "--seeds", "2"]);
 }

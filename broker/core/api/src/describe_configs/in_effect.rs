@@ -1,6 +1,7 @@
 //! The values that a broker uses where they can differ from its config layers: automatic, capped or fixed by an
 //! existing topic. Applications copy described values, for example into CreateTopics.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use goatq_cluster::auto_create::{default_replication_factor, new_internal_topic};
@@ -8,10 +9,14 @@ use goatq_config::describe::Described;
 use goatq_config::internal_topic::InternalTopic;
 use goatq_config::layers::Source;
 use goatq_config::{BrokerConfig, LiveConfig};
+use goatq_metadata::decide::TopicDefaults;
+use goatq_metadata::durability::CommitPolicy;
 use goatq_metadata::image::{ConfigResource, MetadataImage};
 use goatq_partition::directories::recovery_threads_in_use;
 
 type Values = Vec<(&'static str, String)>;
+
+const MIN_ISR: &str = "min.insync.replicas";
 
 /// The keys of each internal topic's partition count, replication factor and `min.insync.replicas`.
 const INTERNAL_TOPICS: [(InternalTopic, &str, &str, Option<&str>); 3] = [
@@ -33,9 +38,42 @@ const INTERNAL_TOPICS: [(InternalTopic, &str, &str, Option<&str>); 3] = [
 /// Replaces described values with those in effect. The synonyms still show what an operator has set.
 pub(super) fn apply(entries: &mut [Described], live: &LiveConfig, image: &MetadataImage) {
     let config = live.current();
-    let values = [of_node(live, &config), of_topics(&config, image), of_security(live, &config)];
-    let cluster_id = ("cluster.id", image.cluster_id.to_string());
-    for (name, value) in values.into_iter().flatten().chain([cluster_id]) {
+    let factor = usize::try_from(default_replication_factor(&config, image)).unwrap_or(1);
+    let derived = derived(image, None, factor, "log.durability");
+    let values = [of_node(live, &config), of_topics(&config, image), of_security(live, &config), derived];
+    replace(entries, values.into_iter().flatten().chain([("cluster.id", image.cluster_id.to_string())]));
+}
+
+/// Like [`apply`], for a topic with these configs and this replication factor.
+pub(crate) fn apply_to_topic(
+    entries: &mut [Described],
+    image: &MetadataImage,
+    own: &BTreeMap<String, String>,
+    factor: usize,
+) {
+    replace(entries, derived(image, Some(own), factor, "durability"));
+}
+
+/// Returns the minimum ISR and the durability, where nobody has set them.
+fn derived(
+    image: &MetadataImage,
+    own: Option<&BTreeMap<String, String>>,
+    factor: usize,
+    durability_key: &'static str,
+) -> Values {
+    let policy = CommitPolicy::with_configs(image, own, &TopicDefaults::default());
+    let mut values = Values::new();
+    if policy.min_insync.is_none() {
+        values.push((MIN_ISR, policy.min_insync_config(factor).to_string()));
+    }
+    if policy.durability.is_none() {
+        values.push((durability_key, policy.durability(factor).name().to_owned()));
+    }
+    values
+}
+
+fn replace(entries: &mut [Described], values: impl IntoIterator<Item = (&'static str, String)>) {
+    for (name, value) in values {
         let Some(entry) = entries.iter_mut().find(|entry| entry.name == name) else { continue };
         if let Some(default) = entry.synonyms.first_mut().filter(|first| first.source == Source::Default) {
             default.value = Some(value.clone());
@@ -74,20 +112,20 @@ fn of_node(live: &LiveConfig, config: &BrokerConfig) -> Values {
 
 /// An internal topic that exists keeps its shape. For the others, returns the shape that they would get now.
 fn of_topics(config: &BrokerConfig, image: &MetadataImage) -> Values {
-    const MIN_ISR: &str = "min.insync.replicas";
     let mut values = vec![("default.replication.factor", default_replication_factor(config, image).to_string())];
     for (topic, partitions_key, replicas_key, min_isr_key) in INTERNAL_TOPICS {
         let (partitions, replicas, min_isr) = if let Some(existing) = image.topics.by_name(topic.name()) {
             let replicas = existing.partition(0).map_or(0, |partition| partition.target_replicas().len());
             let min_isr = image.configs.value(&ConfigResource::topic(topic.name()), MIN_ISR);
-            (existing.partition_count(), replicas.to_string(), min_isr.map(str::to_owned))
+            (existing.partition_count(), replicas, min_isr.map(str::to_owned))
         } else {
             let new = new_internal_topic(topic, config, image);
             let min_isr = new.configs.iter().find(|(name, _)| name == MIN_ISR).and_then(|(_, value)| value.as_deref());
-            (new.partitions, new.replication_factor.to_string(), min_isr.map(str::to_owned))
+            (new.partitions, usize::try_from(new.replication_factor).unwrap_or(1), min_isr.map(str::to_owned))
         };
-        values.extend([(partitions_key, partitions.to_string()), (replicas_key, replicas)]);
-        values.extend(min_isr_key.zip(min_isr));
+        let inherited = || CommitPolicy::of(image, topic.name()).min_insync_config(replicas).to_string();
+        values.extend([(partitions_key, partitions.to_string()), (replicas_key, replicas.to_string())]);
+        values.extend(min_isr_key.map(|key| (key, min_isr.unwrap_or_else(inherited))));
     }
     values
 }

@@ -9,7 +9,7 @@ use goatq_protocol::Uuid;
 use tokio::sync::watch;
 
 use super::vain_waits::VainWaits;
-use crate::pauses::Pauses;
+use crate::confirmations::Confirmations;
 
 /// There is no point in waiting longer, because the client retries.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -29,23 +29,28 @@ pub(super) struct DiskWork {
 pub struct AppliedMetadata {
     images: watch::Receiver<Arc<MetadataImage>>,
     disk_work: watch::Receiver<Option<DiskWork>>,
-    pauses: Pauses,
+    confirmations: Confirmations,
     vain_waits: Arc<VainWaits>,
 }
 
 impl AppliedMetadata {
     /// Creates a handle that tracks `images`.
     pub(crate) fn new(images: watch::Receiver<Arc<MetadataImage>>) -> Self {
-        Self { images, disk_work: watch::channel(None).1, pauses: Pauses::default(), vain_waits: Arc::default() }
+        Self {
+            images,
+            disk_work: watch::channel(None).1,
+            confirmations: Confirmations::default(),
+            vain_waits: Arc::default(),
+        }
     }
 
     pub(super) fn with_disk_work(self, disk_work: watch::Receiver<Option<DiskWork>>) -> Self {
         Self { disk_work, ..self }
     }
 
-    /// Returns what tells whether a pause of this process may have outdated the image.
-    pub fn pauses(&self) -> &Pauses {
-        &self.pauses
+    /// Returns what tells whether the image is still current.
+    pub fn confirmations(&self) -> &Confirmations {
+        &self.confirmations
     }
 
     /// Returns the topics that did not arrive while producers waited for them.

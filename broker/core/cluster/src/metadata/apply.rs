@@ -22,7 +22,7 @@ use goatq_config::{LiveConfig, TopicConfig};
 use goatq_metadata::decide::directories::PlacedReplica;
 use goatq_metadata::decide::log_starts::LogStart;
 use goatq_metadata::decide::mirrors::reversal::Rewind;
-use goatq_metadata::durability::Durability;
+use goatq_metadata::durability::CommitPolicy;
 use goatq_metadata::entropy::Entropy;
 use goatq_metadata::image::{ConfigResource, MetadataImage, PartitionImage};
 use goatq_metadata::topic_name::is_hidden;
@@ -420,8 +420,8 @@ impl Parts {
                 }
                 Err(error) => return self.await_space(key, &partition, "continue after its tiered records", &error),
             }
-            let durability = Durability::of(image, partition.topic()).unwrap_or_default();
-            partition.assign_with(assignment(assigned), CommitRule::new(durability, assigned), self.clock.monotonic());
+            let rule = CommitRule::new(CommitPolicy::of(image, partition.topic()), assigned);
+            partition.assign_with(assignment(assigned), rule, self.clock.monotonic());
             partition.on_applied(assigned);
             partition.set_mirrored(is_mirrored);
             self.report_directory(key, assigned);

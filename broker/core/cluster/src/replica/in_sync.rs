@@ -11,7 +11,7 @@ use std::time::Duration;
 use goatq_controller::Controller;
 use goatq_metadata::decide::alter_partition::{AlterPartition, AlterPartitionError, AlteredPartition, NewIsr};
 use goatq_metadata::decide::successors::{AfterDrain, IncompleteDrain};
-use goatq_metadata::durability::{Durability, Marks};
+use goatq_metadata::durability::{CommitPolicy, Marks};
 use goatq_metadata::election::Change;
 use goatq_metadata::image::MetadataImage;
 use goatq_metadata::planted::Planted;
@@ -133,9 +133,9 @@ impl IsrUpdater {
             }
             let partition = self.partitions.get_by_id(entry.topic_id, entry.index)?;
             let may_lead = |id| image.brokers.may_lead(id);
-            let durability = Durability::of(&image, partition.topic()).unwrap_or_default();
             let marks = Marks::of(&image, (entry.topic_id, entry.index));
-            let change = Change::of(assigned, partition.min_in_sync()).under(durability, marks).in_sync(isr, may_lead);
+            let change =
+                Change::of(assigned, CommitPolicy::of(&image, partition.topic()), marks).in_sync(isr, may_lead);
             (change.completed(may_lead).leader() != self.node_id).then_some(partition)
         });
         leaving.collect()

@@ -14,10 +14,12 @@ use goatq_controller::Controller;
 use goatq_metadata::balance::{BalanceMode, in_maintenance};
 use goatq_metadata::decide::configs::{ConfigChange, ConfigOperation, IncrementalAlterConfigs};
 use goatq_metadata::decide::reassign::AlterPartitionReassignments;
+use goatq_metadata::durability::CommitPolicy;
 use goatq_metadata::image::{ConfigResource, MetadataImage, TopicImage};
 use goatq_runtime::backoff::ExponentialBackoff;
 use tokio::time::sleep;
 
+use crate::auto_create::MAX_REPLICAS;
 use rule::{Broker, Growth, Replicas, Settings, Step};
 
 /// The first delay also gathers a burst of metadata changes.
@@ -92,7 +94,7 @@ impl Topic {
                 && !maintained.contains(&it.id),
         });
         let settings = Settings {
-            min_insync: live.topic(image.config(&resource)).min_insync_replicas,
+            min_insync: CommitPolicy::of(image, self.name).min_insync_config(MAX_REPLICAS),
             full_min_insync: usize::try_from(self.full_min_insync).unwrap_or(1),
         };
         let step = self.growth.next_step(&partitions, &Vec::from_iter(brokers), settings);

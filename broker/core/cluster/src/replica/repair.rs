@@ -146,7 +146,7 @@ impl SegmentRepairer {
         let image = self.controller.image();
         let partition = self.partitions.any_by_id(key.0, key.1)?;
         let declining = partition.declining_followers()?;
-        let partitions = vec![resignation(&image, key, &assigned, partition.config().min_insync_replicas, &declining)?];
+        let partitions = vec![resignation(&image, key, &assigned, &declining)?];
         tracing::warn!(?partition, "the replica is damaged; handing its leadership to an in-sync replica");
         let broker_id = self.node_id;
         let broker_epoch = image.brokers.get(self.node_id)?.epoch;

@@ -9,11 +9,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use goatq_config::LiveConfig;
 use goatq_controller::Controller;
 use goatq_metadata::decide::alter_partition::{AlterPartition, NewIsr};
-use goatq_metadata::durability::Durability;
-use goatq_metadata::image::{ConfigResource, MetadataImage, PartitionImage};
+use goatq_metadata::durability::CommitPolicy;
+use goatq_metadata::image::{MetadataImage, PartitionImage};
 use goatq_partition::directories::Directories;
 use goatq_partition::replication::leader::UNKNOWN_EPOCH;
 use goatq_partition::{PartitionRegistry, can_store};
@@ -29,7 +28,6 @@ const MAX_PARTITIONS_PER_REQUEST: usize = 1_000;
 pub struct Resigner {
     pub node_id: i32,
     pub controller: Controller,
-    pub config: Arc<LiveConfig>,
     pub directories: Arc<Directories>,
     pub partitions: Arc<PartitionRegistry>,
 }
@@ -84,16 +82,12 @@ impl Resigner {
             return proposals;
         }
         for topic in image.topics.iter() {
-            let mut min_insync = None;
             for (index, partition) in (0..).zip(topic.partitions.iter()) {
                 if partition.leader != self.node_id || self.can_store(&topic.name, partition) {
                     continue;
                 }
-                let min_insync = *min_insync.get_or_insert_with(|| {
-                    self.config.topic(image.config(&ConfigResource::topic(&*topic.name))).min_insync_replicas
-                });
                 let Some(declining) = self.declining_followers(topic.id, index) else { continue };
-                proposals.extend(resignation(image, (topic.id, index), partition, min_insync, &declining));
+                proposals.extend(resignation(image, (topic.id, index), partition, &declining));
             }
         }
         proposals
@@ -122,14 +116,13 @@ pub(super) fn resignation(
     image: &MetadataImage,
     (topic_id, index): (Uuid, i32),
     partition: &PartitionImage,
-    min_insync: usize,
     declining: &[i32],
 ) -> Option<NewIsr> {
     let others = partition.isr.iter().copied().filter(|id| *id != partition.leader && !declining.contains(id));
     let successors = others.filter(|id| image.brokers.may_lead(*id) && !partition.is_lost(*id));
     let isr: Vec<_> = successors.map(|id| (id, UNKNOWN_EPOCH)).collect();
-    let durability = Durability::of(image, &image.topics.any_by_id(&topic_id)?.name).unwrap_or_default();
-    (isr.len() >= durability.needed_in_sync(partition, min_insync).max(1)).then_some(NewIsr {
+    let policy = CommitPolicy::of(image, &image.topics.any_by_id(&topic_id)?.name);
+    (isr.len() >= policy.needed_in_sync(partition).max(1)).then_some(NewIsr {
         topic_id,
         partition: index,
         leader_epoch: partition.leader_epoch,

@@ -2,18 +2,48 @@
 
 use std::sync::Arc;
 
-use goatq_metadata::decide::settings::{DURABILITY, FileSettings, SETTINGS};
+use goatq_metadata::decide::settings::{DURABILITY, FileSettings, RETENTION, SETTINGS, STATE_MIN_ISRS, UNSET};
 use goatq_metadata::image::MetadataImage;
 
 use super::LiveConfig;
 use crate::describe::canonical;
+use crate::layers::{Dynamic, Layers};
 use crate::table;
 
 impl LiveConfig {
-    /// Returns those that this node's static configuration sets.
+    /// Returns what this node reports of its static configuration.
     pub fn file_settings(&self) -> FileSettings {
-        let keys = SETTINGS.iter().filter_map(|setting| table::broker_key(setting.key));
-        keys.filter_map(|key| Some((key.name.to_owned(), canonical(key, self.settings.get(key.name)?)))).collect()
+        let names = SETTINGS.iter().map(|setting| setting.key).chain(STATE_MIN_ISRS.map(|(_, key)| key));
+        let set = names
+            .filter_map(table::broker_key)
+            .filter_map(|key| Some((key.name.to_owned(), canonical(key, self.settings.get(key.name)?))));
+        let mut file: FileSettings = set.collect();
+        for setting in RETENTION {
+            file.remove(setting.key);
+            if self.current().quorum.is_broker {
+                file.extend(self.own_retention(setting.key).map(|value| (setting.key.to_owned(), value)));
+            }
+        }
+        file
+    }
+
+    /// Returns the static value of one of [`RETENTION`] in any unit, in a form that equal values share.
+    fn own_retention(&self, name: &str) -> Option<String> {
+        let key = table::topic_key(name.strip_prefix("log.")?)?;
+        let value = Layers { settings: &self.settings, dynamic: &Dynamic::default() }.topic_default(key)?.into_owned();
+        if let Ok(number) = value.trim().parse::<i64>() {
+            return Some(number.max(-1).to_string());
+        }
+        Some(Vec::from_iter(["compact", "delete"].into_iter().filter(|policy| value.contains(policy))).join(","))
+    }
+
+    /// Returns whether this broker's file sets one of [`RETENTION`] to a value that deletes no earlier than the stored
+    /// one. Such a value applies at once, so an operator can save records that are about to expire.
+    fn keeps_longer(&self, key: &str, stored: &str) -> bool {
+        let Some(setting) = RETENTION.into_iter().find(|setting| setting.key == key) else { return false };
+        let synonyms = table::topic_synonyms(key.trim_start_matches("log."));
+        synonyms.iter().any(|(name, _)| self.settings.get(name).is_some())
+            && self.own_retention(key).is_some_and(|own| !setting.deletes_earlier(&own, stored))
     }
 
     /// Puts the stored values in the place of this node's own, where they differ.
@@ -21,13 +51,18 @@ impl LiveConfig {
         let file = self.file_settings();
         let mut settings = self.settings.clone();
         for setting in SETTINGS {
+            let Some(stored) = setting.stored(image) else { continue };
+            let own = setting.in_file(&file, image.features.format_level());
             // The stored value can become fsync while this broker is down. The controller then trusts its logs.
-            if setting.key == DURABILITY.key && setting.in_file(&file) == "fsync" {
-                continue;
-            }
-            if let Some(stored) = setting.stored(image).filter(|stored| *stored != setting.in_file(&file)) {
+            let must_sync = setting.key == DURABILITY.key && [UNSET, "fsync"].contains(&own);
+            if stored == UNSET {
+                settings.remove(setting.key);
+            } else if stored != own && !must_sync && !self.keeps_longer(setting.key, stored) {
                 settings.stored.insert(setting.key, stored.to_owned());
             }
+        }
+        for setting in RETENTION.into_iter().filter(|setting| setting.stored(image).is_some()) {
+            settings.shared_retention.extend(setting.cluster_wide(image).map(|value| (setting.key, value.to_owned())));
         }
         self.current.write().settings = Arc::new(settings);
     }

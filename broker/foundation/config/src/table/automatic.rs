@@ -12,6 +12,10 @@ const DEFAULTS: &[(&str, &str)] = &[
     ("log.cleaner.dedupe.buffer.size", "a sixteenth of the memory, from 32 to 128 MiB"),
     ("log.dirs", "the value of log.dir, which defaults to goatq-data in the working directory"),
     (
+        "log.durability",
+        "fsync-majority where that raises no minimum ISR and no unclean election can happen, or else fsync",
+    ),
+    (
         "log.group.commit.interval.us",
         "chosen for each round: 0 on an idle node, 1000 while small appends keep arriving",
     ),
@@ -21,6 +25,7 @@ const DEFAULTS: &[(&str, &str)] = &[
     ("log.tail.cache.bytes", "an eighth of the memory"),
     ("max.connections", "three quarters of the open file limit"),
     ("metadata.log.dir", "the first log directory"),
+    ("min.insync.replicas", "2 with three or more replicas, or else 1"),
     ("node.id", "1, or broker.id if that is set"),
     ("num.network.threads", "one per core"),
     ("num.replica.alter.log.dirs.threads", "one per log directory"),

@@ -1,14 +1,14 @@
 //! Finds nodes that differ in a setting that decides what happens to records.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use goatq_config::table::topic_synonyms;
-use goatq_metadata::decide::settings::{FileSettings, Role, SETTINGS, Setting};
+use goatq_metadata::decide::settings::{FileSettings, RETENTION, Role, SETTINGS, Setting};
 
 use super::{Finding, Severity};
 use crate::configs::{ConfigEntry, value_of};
 
-/// The topic configs that delete, refuse or restamp records, and whose defaults each broker takes from its own file.
+/// The topic configs that delete, refuse or restamp records, and whose defaults are in each broker's file.
 const TOPIC_KEYS: [&str; 11] = [
     "cleanup.policy",
     "delete.retention.ms",
@@ -25,7 +25,8 @@ const TOPIC_KEYS: [&str; 11] = [
 
 pub(super) fn broker_keys() -> Vec<&'static str> {
     let defaults = TOPIC_KEYS.into_iter().flat_map(topic_synonyms).map(|(name, _)| *name);
-    defaults.chain(SETTINGS.map(|setting| setting.key)).collect()
+    let keys: BTreeSet<_> = defaults.chain(SETTINGS.map(|setting| setting.key)).collect();
+    keys.into_iter().collect()
 }
 
 pub(super) struct Nodes {
@@ -35,34 +36,46 @@ pub(super) struct Nodes {
     pub(super) files: BTreeMap<i32, FileSettings>,
     pub(super) brokers: Vec<i32>,
     pub(super) voters: Vec<i32>,
-    /// Whether the format level has one value of each of [`SETTINGS`] for all nodes.
-    pub(super) stores_settings: bool,
+    pub(super) format_level: i16,
 }
 
 impl Nodes {
     pub(super) fn findings(&self) -> Vec<Finding> {
-        let settings = SETTINGS.into_iter().filter_map(|setting| self.check_setting(setting));
+        let is_retention = |setting: &Setting| RETENTION.iter().any(|it| it.key == setting.key);
+        let settings = SETTINGS.into_iter().filter(|it| !is_retention(it)).filter_map(|it| self.check_setting(it));
         settings.chain(TOPIC_KEYS.into_iter().filter_map(|key| self.check_topic_default(key))).collect()
     }
 
     fn check_topic_default(&self, topic_key: &str) -> Option<Finding> {
         let synonyms = topic_synonyms(topic_key);
         let values = self.configs.iter().filter_map(|(id, entries)| Some((*id, topic_default(entries, synonyms)?)));
-        difference(synonyms.first()?.0, values, "What happens to a partition's records depends on its brokers.")
+        let key = synonyms.first()?.0;
+        let shared = RETENTION.into_iter().find(|it| it.key == key && self.format_level >= it.gate.level());
+        let is_hidden = self.configs.iter().flat_map(|(_, all)| all).any(|it| it.name == key && it.source == "cluster");
+        if shared.is_some() && !is_hidden {
+            let files = self.files.iter().filter(|(id, _)| self.brokers.contains(id));
+            let files = files.filter_map(|(id, file)| Some((*id, file.get(key)?.clone())));
+            let effect = "The cluster keeps its stored value, and stopped brokers count until they are removed.";
+            if let Some(finding) = difference(key, files, effect) {
+                return Some(finding);
+            }
+        }
+        difference(key, values, "What happens to a partition's records depends on its brokers.")
     }
 
     fn check_setting(&self, setting: Setting) -> Option<Finding> {
         let key = setting.key;
+        let stores_settings = self.format_level >= setting.gate.level();
         let entries = || self.configs.iter().filter_map(|(id, all)| Some((*id, all.iter().find(|it| it.name == key)?)));
         let acts_on_it = |id: &i32| match setting.decided_by {
-            Role::Broker => self.brokers.contains(id) || !self.stores_settings,
+            Role::Broker => self.brokers.contains(id) || !stores_settings,
             Role::Voter => self.voters.contains(id),
         };
         let mut values = BTreeMap::new();
         // A cluster-wide dynamic config hides all files.
         if entries().all(|(_, entry)| entry.source != "cluster") {
             let files = self.files.iter().filter(|(id, file)| acts_on_it(id) || file.contains_key(key));
-            values.extend(files.map(|(id, file)| (*id, setting.in_file(file).to_owned())));
+            values.extend(files.map(|(id, file)| (*id, setting.in_file(file, self.format_level).to_owned())));
         }
         for (id, entry) in entries() {
             let counts = match entry.source {
@@ -75,7 +88,7 @@ impl Nodes {
         }
         let effect = if entries().any(|(_, entry)| entry.source == "broker") {
             "A dynamic config of one broker applies only while that node is the active controller.".to_owned()
-        } else if self.stores_settings {
+        } else if stores_settings {
             // A broker whose file says fsync shows that, whatever is stored.
             let used =
                 entries().filter_map(|(_, entry)| entry.value.as_deref()).min_by_key(|value| *value == "fsync")?;
@@ -140,7 +153,7 @@ mod tests {
             files: [(9, FileSettings::new())].into(),
             brokers: (1..).take(configs.len()).collect(),
             voters: vec![9],
-            stores_settings: false,
+            format_level: 4,
         }
     }
 
@@ -159,13 +172,13 @@ mod tests {
     fn a_controller_needs_the_line_only_while_the_metadata_has_no_value() {
         let older = nodes("static", &[(MIN_ISR, "2")]);
         assert_eq!(summaries(&older), ["min.insync.replicas differs between the nodes: 1 on node 9; 2 on node 1"]);
-        assert!(Nodes { stores_settings: true, ..older }.findings().is_empty());
+        assert!(Nodes { format_level: 5, ..older }.findings().is_empty());
         assert!(nodes("cluster", &[(MIN_ISR, "2")]).findings().is_empty());
     }
 
     #[test]
     fn an_overruled_file_is_named() {
-        let mut nodes = Nodes { stores_settings: true, ..nodes("static", &[(MIN_ISR, "2"); 2]) };
+        let mut nodes = Nodes { format_level: 5, ..nodes("static", &[(MIN_ISR, "2"); 2]) };
         nodes.files.insert(1, FileSettings::new());
         assert_eq!(summaries(&nodes), ["min.insync.replicas differs between the nodes: 1 on node 1; 2 on node 2"]);
     }

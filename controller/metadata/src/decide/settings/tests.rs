@@ -1,7 +1,8 @@
+mod level_6;
+
 use goatq_protocol::Uuid;
 
 use super::*;
-use crate::decide::TopicDefaults;
 use crate::decide::configs::config_record;
 use crate::record::{FormatLevelRecord, PartitionRecord, RegisterBrokerRecord, TopicRecord, UnregisterBrokerRecord};
 use crate::replay::replay;
@@ -84,7 +85,7 @@ fn a_migration_waits_for_the_serving_brokers_and_takes_the_safest_value() {
     assert_eq!(cluster.report(2, MIN_ISR, Some("2")), Some("2"));
     assert!(!cluster.has_elr("t"), "its leader has acknowledged records alone");
     assert_eq!(cluster.report(3, MIN_ISR, Some("3")), Some("2"));
-    assert_eq!(TopicDefaults::default().min_insync(&cluster.image, "t"), 2);
+    assert_eq!(CommitPolicy::of(&cluster.image, "t").min_insync, Some(2));
 }
 
 #[test]
@@ -126,7 +127,7 @@ fn a_rolling_change_applies_with_the_last_broker_and_clears_the_affected_elrs() 
     assert_eq!(cluster.report(2, MIN_ISR, Some("1")), Some("1"));
     assert!(!cluster.has_elr("inherits") && cluster.has_elr("own") && cluster.has_elr("offline"));
     cluster.apply(config_record(&ConfigResource::all_brokers(), MIN_ISR.key, Some(&"3".to_owned())));
-    assert_eq!(TopicDefaults::default().min_insync(&cluster.image, "inherits"), 3);
+    assert_eq!(CommitPolicy::of(&cluster.image, "inherits").min_insync, Some(3));
 }
 
 #[test]

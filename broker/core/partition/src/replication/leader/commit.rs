@@ -28,6 +28,11 @@ impl Leader {
         self.synced_ends().fold(i64::MAX, i64::min)
     }
 
+    /// Returns the end of the records that this leader has synced and every member has, at least in memory.
+    pub(crate) fn received_by_all(&self) -> i64 {
+        self.members().map(|follower| follower.received.unwrap_or(-1)).fold(self.durable_end, i64::min)
+    }
+
     /// Returns the high watermark if it has moved.
     pub(super) fn advance(&mut self) -> Option<i64> {
         if self.in_sync() < self.needed_in_sync() {

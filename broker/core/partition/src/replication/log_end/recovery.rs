@@ -61,7 +61,7 @@ pub fn next_step(node: i32, assigned: &PartitionImage, marks: &Marks, own: OwnEn
 
 #[cfg(test)]
 mod tests {
-    use goatq_metadata::durability::Durability;
+    use goatq_metadata::durability::{CommitPolicy, Durability};
     use goatq_metadata::election::{Change, RestartState};
     use goatq_protocol::Uuid;
 
@@ -83,7 +83,7 @@ mod tests {
             adding_replicas: Vec::new(),
             removing_replicas: Vec::new(),
         };
-        let change = Change::of(&assigned, 1).under(Durability::FsyncMajority, Marks::default());
+        let change = Change::of(&assigned, CommitPolicy::fixed(Durability::FsyncMajority, 1), Marks::default());
         let marks = change.crashed(1, RestartState::Complete, |_| false).finish(Uuid::ZERO, 0).1;
         let own = OwnEnd { end: 10, durable_end: 10, last_epoch: Some(2), former_epoch: None };
         next_step(1, &assigned, &marks, own, others)

@@ -1,7 +1,7 @@
 //! The model's controller: one partition and its brokers, driven by the real controller logic.
 
 use goatq_metadata::decide::alter_partition::{AlterPartitionError, NewIsr, check_marked_isr};
-use goatq_metadata::durability::{Durability, Marks};
+use goatq_metadata::durability::{CommitPolicy, Durability, Marks};
 use goatq_metadata::election::{Change, Reassigned, RestartState};
 use goatq_metadata::image::PartitionImage;
 use goatq_metadata::record::NO_LEADER_CHANGE;
@@ -28,7 +28,7 @@ pub(super) struct Metadata {
     pub(super) replicas: Vec<i32>,
     adding: Vec<i32>,
     removing: Vec<i32>,
-    pub(super) durability: Durability,
+    pub(super) policy: CommitPolicy,
     pub(super) marks: Marks,
     pub(super) brokers: Vec<Broker>,
 }
@@ -48,7 +48,10 @@ impl Metadata {
             replicas: isr.clone(),
             adding: Vec::new(),
             removing: Vec::new(),
-            durability: scope.majority.map_or(Durability::Fsync, |majority| majority.durability),
+            policy: match scope.majority.map_or(Some(Durability::Fsync), |majority| majority.durability) {
+                Some(durability) => CommitPolicy::fixed(durability, scope.min_insync),
+                None => CommitPolicy { durability: None, min_insync: None, allows_unclean: false },
+            },
             marks: Marks::default(),
             isr,
             elr: Vec::new(),
@@ -59,13 +62,16 @@ impl Metadata {
 
     /// Returns the syncs that a leader waits for.
     pub(super) fn needed_syncs(&self, scope: &Scope) -> usize {
-        if scope.fault == Some(Fault::OneSyncCommits) { 1 } else { self.durability.needed_syncs(&self.image()) }
+        if scope.fault == Some(Fault::OneSyncCommits) { 1 } else { self.policy.needed_syncs(&self.image()) }
     }
 
     /// Returns a leader's minimum ISR.
     pub(super) fn needed_in_sync(&self, scope: &Scope) -> usize {
-        let configured = if scope.fault == Some(Fault::MinInsyncIgnored) { 1 } else { scope.min_insync };
-        self.durability.needed_in_sync(&self.image(), configured)
+        let mut policy = self.policy;
+        if scope.fault == Some(Fault::MinInsyncIgnored) {
+            policy.min_insync = Some(1);
+        }
+        policy.needed_in_sync(&self.image())
     }
 
     pub(super) fn image(&self) -> PartitionImage {
@@ -87,7 +93,7 @@ impl Metadata {
     /// Computes a partition change and applies it.
     fn change(&mut self, scope: &Scope, change: impl FnOnce(Change<'_>) -> Change<'_>) {
         let image = self.image();
-        let unchanged = Change::of(&image, scope.min_insync).under(self.durability, self.marks.clone());
+        let unchanged = Change::of(&image, self.policy, self.marks.clone());
         let (record, marks) = change(unchanged).completed(self.alive()).finish(Uuid::ZERO, 0);
         self.marks = marks;
         let Some(record) = record else { return };
@@ -104,9 +110,9 @@ impl Metadata {
         self.removing = record.removing_replicas.unwrap_or(image.removing_replicas);
     }
 
-    pub(super) fn configure(&mut self, durability: Durability, scope: &Scope) {
-        let former = std::mem::replace(&mut self.durability, durability);
-        let former = if scope.fault == Some(Fault::FormerSyncsForgotten) { durability } else { former };
+    pub(super) fn configure(&mut self, policy: CommitPolicy, scope: &Scope) {
+        let former = std::mem::replace(&mut self.policy, policy);
+        let former = if scope.fault == Some(Fault::FormerSyncsForgotten) { policy } else { former };
         self.change(scope, |change| change.changed_from(former));
     }
 

@@ -8,7 +8,7 @@ use super::{BASE, MAX_STATES, ONCE, search_from};
 
 const NOTHING: Budget = Budget { appends: 0, ..ONCE };
 const THREE: Majority =
-    Majority { durability: Durability::FsyncMajority, factor: 3, stops: 0, wipes: 0, changes: 0, moves: 0 };
+    Majority { durability: Some(Durability::FsyncMajority), factor: 3, stops: 0, wipes: 0, changes: 0, moves: 0 };
 
 /// Commits a record that node 2 has only in memory.
 const COMMIT: &str = "append 0, fetch 1 2, sync 0 1, fetch 1 2";
@@ -16,7 +16,7 @@ const COMMIT: &str = "append 0, fetch 1 2, sync 0 1, fetch 1 2";
 fn scope(majority: Majority, budget: Budget) -> Scope {
     let nodes = majority.factor + i32::from(majority.moves > 0);
     // Other durabilities survive a lost disk or page cache only with this minimum.
-    let needs_two = majority.durability == Durability::PageCache || (majority.wipes > 0 && majority.changes > 0);
+    let needs_two = majority.durability == Some(Durability::PageCache) || (majority.wipes > 0 && majority.changes > 0);
     Scope { nodes, min_insync: 1 + usize::from(needs_two), fetch_ahead: true, budget, majority: Some(majority), ..BASE }
 }
 
@@ -66,7 +66,7 @@ fn a_lost_disk_does_not_count() {
 #[test]
 fn elections_remember_the_former_durability() {
     let start = |start: Simulation| start.with_prompt_metadata().after(COMMIT).after("crash 2");
-    for durability in [Durability::FsyncMajority, Durability::PageCache] {
+    for durability in [Some(Durability::FsyncMajority), Some(Durability::PageCache), None] {
         check(Fault::FormerSyncsForgotten, Majority { durability, changes: 1, ..THREE }, start);
     }
 }
@@ -93,7 +93,7 @@ fn walk_all(majority: Majority, crashes: u8, seeds: u64) {
     let budget = Budget { appends: 8, crashes, fences: 4, ticks: 3, retries: 2, repeats: 2 };
     for seed in 0..seeds {
         let fetches = if seed % 3 == 0 { Fetches::Late } else { Fetches::Immediate };
-        let checkpoints = seed % 2 == 0 && majority.durability != Durability::PageCache;
+        let checkpoints = seed % 2 == 0 && majority.durability != Some(Durability::PageCache);
         let scope = Scope { fetches, checkpoints, ..scope(majority, budget) };
         let factor = usize::try_from(majority.factor).unwrap();
         let can_spare = majority.wipes + majority.changes + majority.moves == 0;
@@ -135,8 +135,19 @@ fn histories_with_lost_disks() {
 #[test]
 fn histories_with_changes() {
     walk_all(Majority { changes: 4, stops: 1, ..THREE }, 8, 40);
-    walk_all(Majority { durability: Durability::PageCache, changes: 2, stops: 1, ..THREE }, 1, 20);
+    walk_all(Majority { durability: Some(Durability::PageCache), changes: 2, stops: 1, ..THREE }, 1, 20);
     for factor in 2..=4 {
         walk_all(Majority { factor, moves: 3, changes: 2, ..THREE }, 8, 30);
+    }
+}
+
+/// The minimum ISR, the unclean setting and the replicas change what applies.
+#[test]
+fn histories_of_the_default_durability() {
+    const UNSET: Majority = Majority { durability: None, ..THREE };
+    walk_all(Majority { changes: 5, stops: 1, ..UNSET }, 8, 60);
+    walk_all(Majority { wipes: 1, changes: 3, ..UNSET }, 8, 40);
+    for factor in 2..=4 {
+        walk_all(Majority { factor, moves: 3, changes: 3, ..UNSET }, 8, 30);
     }
 }

@@ -99,7 +99,7 @@ impl Node {
     }
 
     fn is_cached(&self) -> bool {
-        self.recovery.applied.as_ref().is_some_and(|applied| applied.durability == Durability::PageCache)
+        self.recovery.applied.as_ref().is_some_and(|applied| applied.policy.durability == Some(Durability::PageCache))
     }
 
     pub(super) fn is_removed(&self) -> bool {

@@ -33,6 +33,8 @@ pub struct ReplicationCounts {
     pub short_logs: Count,
     /// Advances of a high watermark past what an in-sync replica had synced.
     pub majority_commits: Count,
+    /// Appends with `acks=1` that a slow follower made wait for the controller.
+    pub overdue_receipts: Count,
     /// Partitions that this node took over after a crash, for which it had to compare its log with other replicas.
     pub compared_recoveries: Count,
     /// Those for which it also had to copy records.
@@ -72,6 +74,11 @@ impl Collector for ReplicationCounts {
                 "goatq_replication_majority_commits",
                 "Commits that did not wait for the sync of every in-sync replica.",
                 &self.majority_commits,
+            ),
+            (
+                "goatq_replication_overdue_receipts",
+                "Appends with acks=1 that an in-sync follower did not receive in time.",
+                &self.overdue_receipts,
             ),
             (
                 "goatq_replication_compared_recoveries",

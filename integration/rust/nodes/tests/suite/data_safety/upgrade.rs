@@ -77,13 +77,16 @@ fn data_of_a26beba_opens_whole_at_the_lowest_served_level() {
     producer.commit_transaction(CLIENT_TIMEOUT).unwrap();
     assert_whole(&node);
 
-    upgrade(&node, &[], true, "nothing to do");
-    upgrade(&node, &["--level", "99"], false, "supports levels 5 to 5");
-    while_stopped(&mut node, || {});
-    assert_eq!(metric(&node, FORMAT_LEVEL), 5);
-    assert_eq!(std::fs::read_to_string(node.data().join(".goatq-format")).unwrap(), "5\n");
+    upgrade(&node, &["--level", "99"], false, "supports levels 5 to 6");
+    upgrade(&node, &["--dry-run"], true, "an unset min.insync.replicas becomes 2");
+    for level in [5, 6] {
+        upgrade(&node, &["--level", &level.to_string()], true, if level == 5 { "nothing to do" } else { "Raised" });
+        while_stopped(&mut node, || {});
+        assert_eq!(metric(&node, FORMAT_LEVEL), level);
+        assert_eq!(std::fs::read_to_string(node.data().join(".goatq-format")).unwrap(), format!("{level}\n"));
+        assert_whole(&node);
+    }
     upgrade(&node, &["--level", "1"], false, "cannot be lowered");
-    assert_whole(&node);
 }
 
 #[test]

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use goatq_metadata::durability::{ALL_SYNCS, Durability};
+use goatq_metadata::durability::{ALL_SYNCS, CommitPolicy, Durability};
 use goatq_metadata::image::PartitionImage;
 
 use super::log_end::peer_end;
@@ -22,7 +22,8 @@ const MAX_ROUNDS: usize = 40;
 /// The partition at the start, and how many times each further kind of event may occur.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(in crate::replication::model) struct Majority {
-    pub(in crate::replication::model) durability: Durability,
+    /// `None` leaves the durability and the minimum ISR to their defaults.
+    pub(in crate::replication::model) durability: Option<Durability>,
     /// The nodes beyond the replication factor are for reassignments.
     pub(in crate::replication::model) factor: i32,
     pub(in crate::replication::model) stops: u8,
@@ -49,7 +50,7 @@ pub(in crate::replication::model) enum Action {
     Wipe {
         node: usize,
     },
-    Configure(Durability),
+    Configure(CommitPolicy),
     /// Without a target, cancels the reassignment.
     Reassign(Option<Vec<i32>>),
 }
@@ -98,13 +99,28 @@ impl Simulation {
             actions.extend(self.change_to_confirm(node).map(|_| Action::Confirm { node: at }));
         }
         if budget.changes > 0 {
-            let values = [Durability::FsyncMajority, Durability::Fsync].into_iter();
-            actions.extend(values.filter(|value| *value != self.newest().durability).map(Action::Configure));
+            actions.extend(self.policies().into_iter().map(Action::Configure));
         }
         if budget.moves > 0 {
             actions.extend(self.targets().into_iter().map(Action::Reassign));
         }
         actions
+    }
+
+    /// Returns the policies that differ in one setting. A set durability stays set.
+    fn policies(&self) -> Vec<CommitPolicy> {
+        let current = self.newest().policy;
+        let durabilities = [Durability::FsyncMajority, Durability::Fsync];
+        let mut policies = durabilities.map(|it| CommitPolicy { durability: Some(it), ..current }).to_vec();
+        if self.scope.majority.is_some_and(|majority| majority.durability.is_none()) {
+            // No durability survives a lost disk with a minimum of 1.
+            let minimums = [None, Some(2), Some(3), Some(self.scope.min_insync)];
+            policies.extend(minimums.map(|min_insync| CommitPolicy { min_insync, ..current }));
+            policies.push(CommitPolicy { durability: None, ..current });
+            policies.push(CommitPolicy { allows_unclean: !current.allows_unclean, ..current });
+        }
+        policies.retain(|policy| *policy != current);
+        policies
     }
 
     /// Returns the reassignments that add, remove or replace one replica, and a cancellation.
@@ -151,9 +167,9 @@ impl Simulation {
                 self.nodes[node].crash(0, &scope);
                 self.nodes[node].recovery.ending = Ending::LostDisk;
             }
-            Action::Configure(durability) => {
+            Action::Configure(policy) => {
                 budget.changes -= 1;
-                self.decide(|metadata| metadata.configure(durability, &scope));
+                self.decide(|metadata| metadata.configure(policy, &scope));
             }
             Action::Reassign(ref target) => {
                 budget.moves -= 1;
@@ -202,8 +218,7 @@ impl Simulation {
         if newest.marks.is_crashed(node.id) || node.recovery.ending == Ending::LostDisk {
             return None;
         }
-        if newest.durability.needed_syncs(&newest.image()) == ALL_SYNCS && newest.marks.former_syncs(node.id).is_none()
-        {
+        if newest.policy.needed_syncs(&newest.image()) == ALL_SYNCS && newest.marks.former_syncs(node.id).is_none() {
             return Some(&node.log.records[..node.log.durable]);
         }
         (node.up || node.recovery.ending == Ending::Clean).then_some(&node.log.records[..])
