@@ -124,7 +124,7 @@ impl<'a> Layers<'a> {
     }
 
     /// Like [`Self::values`], without a config of this broker that would delete records earlier than the others do.
-    fn inherited(&self, names: &[&'static str]) -> Vec<Layered<'a>> {
+    fn topic_values(&self, names: &[&'static str]) -> Vec<Layered<'a>> {
         let deletes_earlier = |Layered { name, value, .. }: &Layered<'_>| {
             let Some(shared) = self.settings.shared_retention.get(name) else { return false };
             RETENTION.iter().any(|setting| setting.key == *name && setting.deletes_earlier(value, shared))
@@ -137,7 +137,7 @@ impl<'a> Layers<'a> {
     /// Returns the broker values that a topic key inherits when it has no override. See [`Self::synonyms`].
     pub(crate) fn topic_synonyms(&self, topic_key: &str) -> Vec<Layered<'a>> {
         let names: Vec<_> = table::topic_synonyms(topic_key).iter().map(|(name, _)| *name).collect();
-        let mut found = self.inherited(&names);
+        let mut found = self.topic_values(&names);
         let first = found.iter().position(|layered| layered.name == names[0]).unwrap_or(found.len());
         found.drain(..first);
         found
@@ -148,7 +148,7 @@ impl<'a> Layers<'a> {
     /// static milliseconds.
     pub fn topic_default(&self, key: &'static Key) -> Option<Cow<'a, str>> {
         for &(name, factor) in table::topic_synonyms(key.name) {
-            let Some(&Layered { value, .. }) = self.inherited(&[name]).first() else { continue };
+            let Some(&Layered { value, .. }) = self.topic_values(&[name]).first() else { continue };
             if factor == 1 {
                 return Some(Cow::Borrowed(value));
             }

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::{Command, Context, Decision, InvalidConfig, MAX_CONFIGS_PER_REQUEST, MIN_INSYNC_REPLICAS};
 use crate::{
     durability::CommitPolicy,
-    image::{ConfigKind, ConfigResource, MetadataImage, TopicImage, is_paired_credential},
+    image::{ConfigKind, ConfigResource, TopicImage, is_paired_credential},
     record::{ConfigRecord, MetadataRecord, PartitionChangeRecord},
     replay::replayed,
 };

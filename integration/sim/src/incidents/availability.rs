@@ -106,7 +106,8 @@ impl Availability {
         let is_healthy = |id: &i32| cluster.is(*id, Condition::Healthy);
         let mut replicas = current.replicas.clone();
         replicas.retain(|id| !current.adding_replicas.contains(id));
-        let default = if replicas.len() >= 3 && cluster.image.features.allows(Gate::DerivedDefaults) { 2 } else { 1 };
+        let is_derived = cluster.image.features.format_level() >= Gate::DerivedDefaults.level();
+        let default = if replicas.len() >= 3 && is_derived { 2 } else { 1 };
         let needed = cluster.layout.min_insync.max(default).min(replicas.len());
         if !cluster.has_quorum() {
             let mut isr = current.isr.clone();

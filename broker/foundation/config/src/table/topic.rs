@@ -28,7 +28,8 @@ keys! { pub(super) KEYS:
         "Durability of acknowledged records. fsync: records are synced to disk by group commit before they are \
          acknowledged, and survive power loss. fsync-majority: as fsync, but only a majority of the replicas must \
          have synced, so one slow disk delays no commit. page-cache: records survive only a process crash, and \
-         flush.messages and flush.ms apply.";
+         flush.messages and flush.ms apply. Unless it is set here or for the cluster, it is fsync-majority where that \
+         raises no minimum ISR and no unclean election can happen, and otherwise fsync.";
     "errors.deadletterqueue.group.enable" Boolean Some("false"), Medium Cluster Any, Honoured
         "Whether share groups may use the topic as their dead-letter queue.";
     "file.delete.delay.ms" Long Some("60000"), Medium Cluster AtLeast(0), Honoured
@@ -70,7 +71,7 @@ keys! { pub(super) KEYS:
         "Minimum time a record remains uncompacted.";
     "min.insync.replicas" Int Some("1"), Medium Cluster AtLeast(1), Honoured
         "Minimum number of in-sync replicas that must have an acks=all write. With a smaller ISR, the write is \
-         rejected.";
+         rejected. Unless it is set here or for the cluster, it is 2 with three or more replicas.";
     "preallocate" Boolean Some("false"), Medium Cluster Any, Honoured
         "Whether to preallocate the full size of new segment files.";
     "preferred.leader.rack" Text Some(""), Medium Site Any, Honoured

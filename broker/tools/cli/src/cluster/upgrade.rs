@@ -19,7 +19,8 @@ const CHANGES: [(Gate, &str); 4] = [
     ),
     (
         Gate::DerivedDefaults,
-        "An unset durability becomes fsync-majority where that raises no minimum ISR and no unclean election can happen.",
+        "An unset durability becomes fsync-majority where that raises no minimum ISR and no unclean election can \
+         happen. After a crash of all nodes, two of three replicas must then return.",
     ),
     (Gate::DerivedDefaults, "All brokers share log.retention.ms, log.retention.bytes and log.cleanup.policy."),
     (
