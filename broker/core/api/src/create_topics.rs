@@ -70,7 +70,8 @@ fn created(cx: &RequestContext, name: ByteString, topic: CreatedTopic) -> Creata
         let configs = Some(Vec::new());
         return CreatableTopicResult { name, topic_id, configs, topic_config_error_code, ..Default::default() };
     }
-    let entries = cx.node.config.with_layers(|layers| describe::topic(&topic.configs, layers, |_| true));
+    let mut entries = cx.node.config.with_layers(|layers| describe::topic(&topic.configs, layers, |_| true));
+    cx.node.config.describe_kept_letters(&cx.node.image(), &name, &topic.configs, &mut entries);
     let configs = entries.into_iter().map(|entry| CreatableTopicConfigs {
         name: entry.name.into(),
         value: entry.value.map(ByteString::from),

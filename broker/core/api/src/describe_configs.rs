@@ -112,7 +112,10 @@ fn topic(cx: &RequestContext, name: &str, options: &DescribeOptions<'_>) -> Resu
     }
     let none = BTreeMap::new();
     let overrides = image.config(&ConfigResource::topic(name)).unwrap_or(&none);
-    Ok(cx.node.config.with_layers(|layers| describe::topic(overrides, layers, |key| options.includes(key))))
+    let mut entries =
+        cx.node.config.with_layers(|layers| describe::topic(overrides, layers, |key| options.includes(key)));
+    cx.node.config.describe_kept_letters(&image, name, overrides, &mut entries);
+    Ok(entries)
 }
 
 fn broker(cx: &RequestContext, name: &str, options: &DescribeOptions<'_>) -> Result<Vec<Described>, WireError> {

@@ -28,7 +28,6 @@ use goatq_controller::Controller;
 use goatq_metadata::SubmitError;
 use goatq_metadata::decide::remote::{ChangeRemoteLog, RemoteAppend, RemoteLogError};
 use goatq_metadata::entropy::Entropy;
-use goatq_metadata::image::ConfigResource;
 use goatq_metadata::planted::Planted;
 use goatq_metadata::record::RemoteEntry;
 use goatq_objects::ObjectError;
@@ -297,7 +296,8 @@ impl Tiering {
     }
 
     fn topic_config(&self, partition: &Partition) -> TopicTiering {
-        let config = self.config.topic_tiering(self.applied.image().config(&ConfigResource::topic(partition.topic())));
+        let image = self.applied.image();
+        let config = self.config.topic_tiering(self.config.with_kept_letters(&image, partition.topic()).as_deref());
         // A broker default can make a tiered topic compacted.
         TopicTiering { copy_disabled: config.copy_disabled || partition.config().compact, ..config }
     }

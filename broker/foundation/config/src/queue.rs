@@ -2,6 +2,7 @@
 
 pub mod filter;
 pub mod headers;
+pub mod kept_letters;
 pub mod registry;
 #[cfg(test)]
 mod tests;
@@ -107,8 +108,7 @@ pub struct DeadLetterConfig {
 
 /// Returns whether share groups may write dead letters to an existing topic.
 pub fn accepts_dead_letters(image: &MetadataImage, topic: &str) -> bool {
-    let overrides = image.config(&ConfigResource::topic(topic));
-    overrides.is_some_and(|overrides| Values(overrides, table::topic_key).flag(DEAD_LETTERS_ENABLE))
+    image.config(&ConfigResource::topic(topic)).is_some_and(kept_letters::is_enabled)
 }
 
 /// The broker's rules for dead-letter topics.

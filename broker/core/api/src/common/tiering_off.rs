@@ -34,7 +34,7 @@ pub(crate) async fn check(
     };
     let turns_off = target.kind == ConfigKind::Topic && !will_be_set(ENABLE) && will_be_set(DELETE_ON_DISABLE);
     let Some(topic) = image.topics.by_name(&target.name).filter(|_| turns_off) else { return Ok(()) };
-    if differ_by_retention(cx, image.config(target)) {
+    if differ_by_retention(cx, cx.node.config.with_kept_letters(&image, &target.name).as_deref()) {
         return Ok(());
     }
     let mut uploaded = Vec::new();

@@ -324,7 +324,7 @@ impl Parts {
     }
 
     fn topic_config(&self, topic: &str, image: &MetadataImage) -> Arc<TopicConfig> {
-        let mut config = self.config.topic(image.config(&ConfigResource::topic(topic)));
+        let mut config = self.config.topic(self.config.with_kept_letters(image, topic).as_deref());
         if is_hidden(topic) {
             // The records stay as they were at the deletion, and a purge frees their space at once.
             let log = &mut Arc::make_mut(&mut config).log;

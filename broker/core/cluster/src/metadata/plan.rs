@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use bytestring::ByteString;
+use goatq_config::queue::kept_letters;
 use goatq_metadata::decide::settings::SETTINGS;
 use goatq_metadata::image::{ConfigKind, MetadataDelta, MetadataImage, TopicChange};
 use goatq_protocol::Uuid;
@@ -62,9 +63,11 @@ pub(crate) fn plan(before: &MetadataImage, after: &MetadataImage, node_id: i32) 
                 plan.broker_config |= resource.name.is_empty() || resource.name.parse() == Ok(node_id)
             }
             ConfigKind::ClientQuota => plan.quotas = true,
-            ConfigKind::Group | ConfigKind::ClientMetrics | ConfigKind::ScramUser => {}
+            ConfigKind::Group => plan.reconfigure.extend(kept_letters::affected_topics(before, after, &resource)),
+            ConfigKind::ClientMetrics | ConfigKind::ScramUser => {}
         }
     }
+    plan.broker_config |= kept_letters::is_on(before) != kept_letters::is_on(after);
     plan
 }
 

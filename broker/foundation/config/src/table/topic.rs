@@ -30,7 +30,8 @@ keys! { pub(super) KEYS:
          have synced, so one slow disk delays no commit. page-cache: records survive only a process crash, and \
          flush.messages and flush.ms apply.";
     "errors.deadletterqueue.group.enable" Boolean Some("false"), Medium Cluster Any, Honoured
-        "Whether share groups may use the topic as their dead-letter queue.";
+        "Whether share groups may use the topic as their dead-letter queue. Its retention.ms and retention.bytes then \
+         default to -1.";
     "file.delete.delay.ms" Long Some("60000"), Medium Cluster AtLeast(0), Honoured
         "How long files of deleted segments stay on disk before they are removed.";
     "flush.messages" Long Some("9223372036854775807"), Medium Cluster AtLeast(1), Honoured
