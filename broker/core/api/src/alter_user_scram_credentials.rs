@@ -3,6 +3,9 @@
 //! Deleting a user's last credential also revokes its access keys. A change to one half of a
 //! [pair](goatq_auth::pairs) deletes the other, unless the nodes or the caller log in with it. Deleting the half
 //! whose mechanism is off leaves the other too.
+//!
+//! Unlike Kafka, the listeners between nodes accept the login of the nodes' files. A request that gives that user
+//! another password, or deletes it, could not take effect and fails with `POLICY_VIOLATION`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -55,6 +58,11 @@ pub(crate) async fn handle(
         {
             requested.push(keep_credential(mechanism));
         }
+        if let Ok(requested) = changes
+            && let Err(error) = check_node_login(cx, &image, user, requested)
+        {
+            *changes = Err(error);
+        }
         // The keys go first, so that a failure leaves a user who can be deleted again.
         if changes.as_ref().is_ok_and(|changes| deletes_user(&image, user, changes))
             && let Err(error) = access_keys::revoke_all(cx, user).await
@@ -84,6 +92,37 @@ pub(crate) async fn handle(
     AlterUserScramCredentialsResponse { throttle_time_ms: 0, results: results.collect() }
 }
 
+/// Refuses to end a password that the nodes would go on accepting.
+fn check_node_login(
+    cx: &RequestContext,
+    image: &MetadataImage,
+    user: &str,
+    changes: &[ConfigChange],
+) -> Result<(), WireError> {
+    if !cx.node.sasl.users.config.is_node_login(user) {
+        return Ok(());
+    }
+    let sets_other =
+        |change: &ConfigChange| change.value.as_deref().is_some_and(|stored| is_foreign(cx, user, &change.key, stored));
+    let remedy = if changes.iter().any(sets_other) {
+        "Put the new password into the JAAS config of every node and restart them, and then repeat this change"
+    } else if deletes_user(image, user, changes) {
+        "Give the nodes another user in their JAAS config and restart them, and then repeat this change"
+    } else {
+        return Ok(());
+    };
+    let message =
+        format!("The listeners between nodes would still accept the configured password of {user}. {remedy}.");
+    Err((ErrorCode::PolicyViolation, message.into()))
+}
+
+/// Returns whether a credential of the nodes' login has another password than their files.
+fn is_foreign(cx: &RequestContext, user: &str, mechanism: &str, stored: &str) -> bool {
+    let config = &cx.node.sasl.users.config;
+    let parsed = Hash::ALL.into_iter().find(|hash| hash.mechanism() == mechanism).zip(Credential::from_text(stored));
+    config.is_node_login(user) && !parsed.is_some_and(|(hash, it)| config.is_node_password(user, hash, &it))
+}
+
 fn is_named(changes: &[ConfigChange], mechanism: &str) -> bool {
     changes.iter().any(|change| &*change.key == mechanism)
 }
@@ -104,7 +143,8 @@ fn other_half_in_use(
     let config = cx.node.config.current();
     let mut listeners = config.quorum.listener_names.iter().chain([&config.network.inter_broker_listener]);
     let is_used_by_nodes = cx.node.mirrors.users.is_inter_node(&target)
-        && listeners.any(|listener| cx.node.config.peer_mechanism(listener).1 == other);
+        && listeners.any(|listener| cx.node.config.peer_mechanism(listener).1 == other)
+        && !image.configs.value(&target, other).is_some_and(|stored| is_foreign(cx, user, other, stored));
     let login = &cx.connection.login;
     let is_used_by_caller = login.principal().strip_prefix("User:") == Some(user) && login.mechanism() == Some(other);
     let only_deletes = changes.iter().all(|change| change.operation == ConfigOperation::Delete);

@@ -9,7 +9,7 @@ use goatq_security::sasl::oauth::TokenValidator;
 use tokio::sync::Semaphore;
 
 use super::Secret;
-use super::scram::Hash;
+use super::scram::{Credential, Hash};
 use super::tokens::TokenConfig;
 
 /// Maximum blocking threads that verify credentials for one mechanism of one listener.
@@ -26,8 +26,22 @@ pub struct SaslConfig {
     pub http_hashes: BTreeSet<Hash>,
     /// The SCRAM users that the node creates once.
     pub bootstrap_users: BTreeMap<String, BTreeMap<Hash, Secret>>,
+    /// The SCRAM users and passwords that the listeners between nodes accept, whatever the metadata says.
+    pub node_logins: Vec<(String, Secret)>,
     /// `None` disables delegation tokens.
     pub tokens: Option<TokenConfig>,
+}
+
+impl SaslConfig {
+    /// Returns whether the user is one of [`Self::node_logins`].
+    pub fn is_node_login(&self, user: &str) -> bool {
+        self.node_logins.iter().any(|(name, _)| name == user)
+    }
+
+    /// Returns whether a credential has the password that [`Self::node_logins`] gives the user.
+    pub fn is_node_password(&self, user: &str, hash: Hash, credential: &Credential) -> bool {
+        self.node_logins.iter().any(|(name, Secret(password))| name == user && credential.matches(hash, password))
+    }
 }
 
 /// One mechanism of one listener.

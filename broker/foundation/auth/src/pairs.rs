@@ -39,7 +39,8 @@ pub fn is_sole_mechanism(config: &SaslConfig, mechanism: &str) -> bool {
     config.http_hashes.iter().map(|hash| hash.mechanism()).eq([mechanism])
 }
 
-/// Judges a user by its salts. Another tool may use the same lengths, so the result is only fit for a report.
+/// Judges a user by its salts, unless it has only the nodes' configured password. Another tool may use the same
+/// lengths, so the result is only fit for a report.
 pub fn risk(config: &SaslConfig, image: &MetadataImage, user: &str) -> Option<Risk> {
     let mut has_retired_other = true;
     let mut salts = Vec::new();
@@ -51,7 +52,9 @@ pub fn risk(config: &SaslConfig, image: &MetadataImage, user: &str) -> Option<Ri
     if has_retired_other && salts.iter().all(|salt| salt.starts_with(MARKER)) {
         return None;
     }
-    risk_of_salts(&salts, image.configs.was_user_deleted(user))
+    let risk = risk_of_salts(&salts, image.configs.was_user_deleted(user))?;
+    let is_current = |hash| credential(image, hash, user).is_none_or(|it| config.is_node_password(user, hash, &it));
+    if Hash::ALL.into_iter().all(is_current) { None } else { Some(risk) }
 }
 
 fn risk_of_salts(salts: &[Vec<u8>], had_deletion: bool) -> Option<Risk> {

@@ -119,7 +119,7 @@ impl Credential {
     }
 
     /// Parses the output of [`Self::to_text`].
-    pub(crate) fn from_text(text: &str) -> Option<Self> {
+    pub fn from_text(text: &str) -> Option<Self> {
         let part = |name: &str| text.split(',').find_map(|part| part.strip_prefix(name)?.strip_prefix('='));
         let bytes = |name| part(name).and_then(|encoded| BASE64.decode(encoded).ok());
         Some(Self {

@@ -223,8 +223,9 @@ fn load(layers: &Layers<'_>, config: &BrokerConfig, is_check: bool) -> Result<Sa
             let entry = Entry::read(layers, name, &mechanism)?;
             // A SCRAM user that was deleted stays deleted on a listener that nodes share with clients.
             let enabled = entry.enable(is_internal && (!is_for_clients || mechanism == "PLAIN"), is_check)?;
-            if let Verifier::Scram { hash, .. } = enabled.verifier {
+            if let Verifier::Scram { hash, ref node_user } = enabled.verifier {
                 hashes.push(hash);
+                sasl.node_logins.extend(node_user.clone());
                 // Kafka ignores the user name of other listeners, so it is often a placeholder.
                 let own = entry.own_user().filter(|_| *name == config.network.inter_broker_listener);
                 for (user, password) in entry.modules.iter().flat_map(listed_users).chain(own) {
@@ -292,6 +293,16 @@ impl LiveConfig {
     pub fn load_sasl(&self) -> Result<SaslConfig, InvalidValue> {
         let mut sasl = self.with_layers(|layers| load(layers, &self.current(), false))?;
         sasl.http_hashes = self.http_hashes(&sasl);
+        // A broker has no controller listener, but logs in to one.
+        for listener in &self.current().quorum.listener_names {
+            let (_, mechanism) = self.peer_mechanism(listener);
+            let has_sasl = self.listener_protocol(listener).is_some_and(|protocol| protocol.has_sasl());
+            if has_sasl && matches!(mechanism.parse(), Ok(Mechanism::Scram(_))) {
+                sasl.node_logins
+                    .extend(self.with_layers(|layers| Entry::read(layers, listener, &mechanism))?.own_user());
+            }
+        }
+        sasl.node_logins.dedup();
         Ok(sasl)
     }
 

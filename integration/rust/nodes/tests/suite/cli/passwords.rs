@@ -202,12 +202,42 @@ fn a_change_to_the_other_mechanism_does_not_lock_the_nodes_out() {
     cli.pipe("user update node -m SCRAM-SHA-256,SCRAM-SHA-512 --password-file -", "secret");
     delete(node, "node", SHA_256);
     cli.shows("user list", "node SCRAM-SHA-512");
-    cli.shows("cluster doctor", "other SCRAM mechanism: node Run");
+    let report = String::from_utf8(cli.output("cluster doctor", b"").stdout).unwrap();
+    assert!(report.contains("risk") && !report.contains("SCRAM"), "{report}");
     let deletions = vec![ScramCredentialDeletion { name: "node".into(), mechanism: SHA_256 }];
     let repeated = send_request(node, &AlterUserScramCredentialsRequest { deletions, upsertions: Vec::new() }, 0);
     assert_eq!(repeated.unwrap().results[0].error_code, goatq_protocol::ErrorCode::ResourceNotFound.code());
-    cli.ok("user delete node -y");
-    assert_eq!(credential_count(node, "node"), 0);
+}
+
+#[test]
+fn the_nodes_password_changes_in_their_files_first() {
+    let topology = Topology::new("SASL_PLAINTEXT");
+    let mut node = topology.start_as(1, "SCRAM-SHA-512", ("node", "old"));
+    let cli = Cli::of(&node);
+    let accepts = |password: &str| {
+        let login = "-X security.protocol=SASL_PLAINTEXT -X sasl.mechanism=SCRAM-SHA-512 -X sasl.username=node";
+        let cli = Cli { flags: format!("-b {} {login} -X sasl.password={password}", topology.address(1)) };
+        cli.output("topic list", b"").status.success()
+    };
+    cli.shows("user list", "node SCRAM-SHA-256,SCRAM-SHA-512");
+    for mechanisms in ["SCRAM-SHA-256", "SCRAM-SHA-512", "SCRAM-SHA-256,SCRAM-SHA-512"] {
+        let output = cli.output(&format!("user update node -m {mechanisms} --password-file -"), b"new");
+        let names_remedy = String::from_utf8_lossy(&output.stderr).contains("new password into the JAAS config");
+        assert!(!output.status.success() && names_remedy, "{output:?}");
+    }
+    cli.fails("user delete node -y", 1, "Give the nodes another user");
+    assert_eq!(credential_count(&node, "node"), 2);
+    // The chart's provisioning Job runs this at each upgrade.
+    let provision = "user create node --update --password-file -";
+    cli.pipe(provision, "old");
+    assert!(accepts("old") && !accepts("new"));
+
+    node.terminate().unwrap();
+    let login = "required username=\"node\" password=\"new\"";
+    node.restart_with(&format!("sasl.jaas.config=PlainLoginModule {login}; ScramLoginModule {login};")).unwrap();
+    cli.ok("cluster wait");
+    cli.pipe(provision, "new");
+    assert!(accepts("new") && !accepts("old"));
 }
 
 #[test]
@@ -218,10 +248,10 @@ fn a_restore_gives_the_nodes_login_no_password() {
     Cli::of(&source).ok("topic create t -p 1 -c min.insync.replicas=1");
     Cli::of(&source).pipe("user create node --password-file -", "old");
     assert_eq!(Cli::of(&source).json(&format!("backup create {at}"))["users"], 1);
-    let target = Topology::new("SASL_PLAINTEXT").start_as(1, "PLAIN", ("node", "secret"));
+    let jaas = "sasl.jaas.config=PlainLoginModule required username=\"node\" password=\"secret\";";
+    let target = Topology::new("SASL_PLAINTEXT").start(1, &["sasl.enabled.mechanisms=PLAIN", jaas]);
     let cli = Cli::of(&target);
-    cli.shows("user list", "node SCRAM-SHA-256,SCRAM-SHA-512");
-    cli.ok("user delete node -y");
+    cli.ok("cluster wait");
     let report = cli.json(&format!("backup restore {at}")).to_string();
     assert!(report.contains("nodes log in with it"), "{report}");
     assert_eq!(credential_count(&target, "node"), 0);

@@ -34,7 +34,7 @@ impl Topology {
         SocketAddr::from(([127, 0, 0, 1], self.ports[id]))
     }
 
-    pub(super) fn start(&self, id: usize, extra: &[&str]) -> Node {
+    pub(crate) fn start(&self, id: usize, extra: &[&str]) -> Node {
         let (controller, protocol) = (self.address(0), self.protocol);
         let mut listeners = format!("INTERNAL://{}", self.address(id));
         if id == 1 {
