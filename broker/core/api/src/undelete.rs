@@ -2,15 +2,18 @@
 //!
 //! The ACLs of the name under which a topic was deleted apply. Listing needs DESCRIBE, and a change needs DELETE. An
 //! undelete also needs CREATE and WRITE on the name that the topic gets. Under another name, it needs READ on the old
-//! one, because the ACLs of the new name will expose the records.
+//! one, because the ACLs of the new name will expose the records. The new name first gets the DENY rules of the
+//! old one, which needs ALTER on the cluster.
 
 use bytes::Bytes;
+use goatq_metadata::decide::acls::{AclFilter, CreateAcls, escaped_denials};
 use goatq_metadata::decide::topics::CreateTopicError;
 use goatq_metadata::decide::undelete::{
     PurgeTopics, UndeleteError, UndeleteTopic, UndeleteWithGrace, offline_partitions,
 };
-use goatq_metadata::image::AclOperation;
+use goatq_metadata::image::{AclOperation, ResourceType};
 use goatq_metadata::record::TopicDeletionRecord;
+use goatq_metadata::topic_name;
 use goatq_net::{CloseReason, Outcome};
 use goatq_protocol::wire::Versioned;
 use goatq_protocol::{ErrorCode, Uuid};
@@ -19,6 +22,8 @@ use goatq_rpc::undelete::{
 };
 
 use super::RequestContext;
+use super::common::acls::submit_acl_change;
+use super::common::partition_error::is_internal;
 use super::common::submit::{WireError, catch_up, error_fields, refusal, submit};
 
 pub(super) async fn handle(cx: RequestContext, body: Bytes) -> Outcome {
@@ -87,6 +92,7 @@ async fn undelete(cx: &RequestContext, request: UndeleteRequest) -> Result<(), W
     cx.require_on_topic(AclOperation::Write, &name, "An undelete")?;
     if name != *deletion.name() {
         cx.require_on_topic(AclOperation::Read, deletion.name(), "An undelete under another name")?;
+        copy_denials(cx, &deletion, &name).await?;
     }
     let command = UndeleteTopic { deletion: (&deletion).into(), name: name.clone(), force };
     let now_ms = cx.node.clock.wall_ms();
@@ -94,6 +100,37 @@ async fn undelete(cx: &RequestContext, request: UndeleteRequest) -> Result<(), W
     let result = submit(cx, UndeleteWithGrace { undelete: command, now_ms, grace_ms }, 0).await?;
     result.map_err(|error| wire_error(&error))?;
     cx.log_change("undeleted topic", name, format_args!("id={topic_id} deleted_as={} force={force}", deletion.name()));
+    Ok(())
+}
+
+/// Gives the new name the DENY rules of the old one. They precede the undelete in the metadata, so no broker has the
+/// topic without them. They stay if the undelete fails, because another attempt may be relying on them.
+async fn copy_denials(cx: &RequestContext, deletion: &TopicDeletionRecord, name: &str) -> Result<(), WireError> {
+    let image = cx.node.image();
+    let filter = AclFilter { resource_type: Some(ResourceType::Topic), allows: Some(false), ..AclFilter::default() };
+    let denials: Vec<_> = filter.find(&image.acls).cloned().collect();
+    let acls = escaped_denials(&denials, &[], deletion.name(), name);
+    if acls.is_empty() || image.topics.id_of(name) == Some(deletion.topic_id) {
+        return Ok(());
+    }
+    // The rules must not land on other topics.
+    topic_name::check(name).map_err(|error| wire_error(&UndeleteError::Name(error.into())))?;
+    if image.topics.by_name(name).is_some() {
+        return Err(wire_error(&UndeleteError::Name(CreateTopicError::Exists(name.into()))));
+    }
+    if is_internal(name) {
+        return Err(wire_error(&UndeleteError::Internal));
+    }
+    let allowed = cx.check_cluster(AclOperation::Alter).map_err(|code| {
+        let old = deletion.name();
+        let message = format!(
+            "Topic {name} must get the DENY rules of {old}, which needs Alter on the cluster. Undelete it under its \
+             own name, or have an administrator create the same rules for {name}."
+        );
+        (code, message.into())
+    });
+    submit_acl_change(cx, allowed, CreateAcls { acls: acls.clone() }, ErrorCode::PolicyViolation).await?;
+    acls.iter().for_each(|acl| cx.log_acl_change("created ACL", acl));
     Ok(())
 }
 

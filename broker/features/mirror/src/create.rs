@@ -16,7 +16,7 @@ use goatq_protocol::message::describe_configs::DescribeConfigsResourceResult;
 use goatq_protocol::message::list_groups::ListedGroup;
 use goatq_protocol::message::{DescribeClientQuotasRequest, DescribeUserScramCredentialsRequest};
 use goatq_rpc::inventory::{Carried, StateKind};
-use goatq_rpc::mirror::{COPY_PROPERTY, MirrorError, PIN_PROPERTY, Survey};
+use goatq_rpc::mirror::{COPY_PROPERTY, MirrorError, PIN_PROPERTY, SCHEMA_CONFLICTS_PROPERTY, Survey};
 use goatq_security::providers::PROVIDERS_KEY;
 
 use super::access::AccessChange;
@@ -43,7 +43,7 @@ pub(crate) fn validate(mirror: &mut MirrorRecord, config: &LiveConfig) -> Result
     }
     mirror.properties.retain(|entry| {
         ["security.", "ssl.", "sasl.", "enable.ssl."].iter().any(|prefix| entry.key.starts_with(prefix))
-            || [COPY_PROPERTY, PIN_PROPERTY, PROVIDERS_KEY].contains(&&*entry.key)
+            || [COPY_PROPERTY, PIN_PROPERTY, SCHEMA_CONFLICTS_PROPERTY, PROVIDERS_KEY].contains(&&*entry.key)
     });
     let texts = [&mirror.source, &mirror.topics, &mirror.excluded_topics, &mirror.groups];
     let texts = texts.into_iter().chain(mirror.properties.iter().flat_map(|entry| [&entry.key, &entry.value]));
@@ -126,7 +126,15 @@ impl Mirrors {
             command.mirror.source_cluster_id = source.cluster_id.clone();
             let mut plan = Box::pin(self.plan_topics(&link, &source, None)).await?;
             let pins: Vec<Pin> = std::mem::take(&mut plan.pins).into_values().collect();
+            let conflict = plan.conflict.take();
             let mut survey = Box::pin(self.survey(&link, &source, plan)).await?;
+            match conflict {
+                // A mirror that exists must be able to get new credentials. It leaves those topics out.
+                Some(conflict) if !old.id.is_zero() => survey.not_copied.push(conflict),
+                Some(conflict) if command.validate_only => survey.blockers.push(conflict),
+                Some(conflict) => return Err(MirrorError::invalid(conflict)),
+                None => {}
+            }
             // A mirror that already copies them has a lasting warning, and must be able to get new credentials.
             if survey.acls > 0 && !old.acls && self.config.current().security.access.is_none() {
                 if !command.validate_only {
@@ -228,6 +236,7 @@ impl Mirrors {
             let warning = "the source continues this cluster's schema registry, which is read-only until the promotion";
             survey.warnings.push(warning.to_owned());
         }
+        survey.warnings.extend(plan.unchecked_ids);
         survey.warnings.extend(unmatched("--topics", &link.mirror.topics, source));
         survey.warnings.extend(unmatched("--exclude-topics", &link.mirror.excluded_topics, source));
         let configs = safety::read(link, source).await;

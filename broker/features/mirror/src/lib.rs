@@ -42,6 +42,7 @@ mod rebuild;
 pub mod restore;
 mod reverse;
 pub mod safety;
+mod schema_ids;
 mod schemas;
 pub(crate) mod security;
 mod source;

@@ -12,6 +12,7 @@ use goatq_cluster::auto_create::default_replication_factor;
 use goatq_cluster::replica::in_sync::low_watermark;
 use goatq_config::describe;
 use goatq_config::internal_topic::InternalTopic;
+use goatq_config::queue::kept_letters;
 use goatq_config::table::is_site_key;
 use goatq_config::validator::TableValidator;
 use goatq_metadata::decide::ConfigValidator;
@@ -71,6 +72,12 @@ pub(crate) fn unfinished(mirror: &MirrorRecord) -> String {
     )
 }
 
+/// Returns whether a topic takes a config from the cluster's defaults.
+fn inherits(topic: &TopicDescription, key: &str) -> bool {
+    let is_derived = topic.keeps_letters && kept_letters::LIMITS.contains(&key);
+    !is_derived && !topic.configs.contains_key(key)
+}
+
 /// Lowers `min.insync.replicas` to what `replicas` can satisfy.
 pub fn limit_min_isr(configs: &mut Configs, replicas: usize) {
     if let Some(value) = configs.get_mut("min.insync.replicas")
@@ -103,6 +110,7 @@ impl Mirrors {
                 id: topic.id,
                 replication_factor: topic.partition(0).map_or(1, |partition| partition.target_replicas().len()),
                 leader_epochs: topic.partitions.iter().map(|partition| partition.leader_epoch).collect(),
+                keeps_letters: self.config.keeps_dead_letters(&image, &topic.name, Some(&configs)),
                 configs,
             }
         });
@@ -184,7 +192,7 @@ impl Mirrors {
             }
             let mut pin = Pin::new(key, value, &own_defaults);
             let is_settled = self.restores_cluster_config(restore, pin.broker_key(), value);
-            for topic in restore.topics.iter().filter(|topic| !is_settled && !topic.configs.contains_key(key)) {
+            for topic in restore.topics.iter().filter(|topic| !is_settled && inherits(topic, key)) {
                 let policy = topic.configs.get(POLICY).or(restore.topic_defaults.get(POLICY));
                 pin.add_topic(&topic.name, policy.map_or("delete", String::as_str));
             }
@@ -261,6 +269,7 @@ impl Mirrors {
                 possible.max(default_replication_factor(&self.config.current(), &image))
             });
             let mut configs = inherited.clone();
+            configs.retain(|key, _| inherits(topic, key));
             configs.extend(topic.configs.clone());
             limit_min_isr(&mut configs, replication_factor.unsigned_abs().into());
             if self.refuses_tiering(name, &configs) {

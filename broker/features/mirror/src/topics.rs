@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use bytestring::ByteString;
 use goatq_cluster::auto_create::default_replication_factor;
+use goatq_config::layers::Source;
+use goatq_config::queue::{DEAD_LETTERS_ENABLE, kept_letters};
 use goatq_config::schemas::TOPIC as SCHEMAS;
 use goatq_config::table::is_site_key;
 use goatq_config::tiering::is_tiering_key;
@@ -46,6 +48,10 @@ pub(crate) struct TopicPlan {
     configure: Vec<(ConfigResource, Vec<ConfigChange>)>,
     /// Topics that cannot be copied.
     pub(crate) problems: Vec<String>,
+    /// Names the new topics that are left out, because their schema ids mean other schemas here.
+    pub(crate) conflict: Option<String>,
+    /// Why the mirror cannot know of such topics.
+    pub(crate) unchecked_ids: Option<String>,
     /// Configs that goatQ does not accept and the reasons, each with its topics.
     pub(crate) ignored: BTreeMap<(String, String), Vec<ByteString>>,
     /// The source's defaults that become topic configs, by key.
@@ -96,8 +102,9 @@ impl Mirrors {
         source: &SourceMetadata,
         only: Option<&Pattern>,
     ) -> Result<CopiedTopics, MirrorError> {
-        let TopicPlan { mut create, adopt, grow, configure, mut problems, pins, .. } =
+        let TopicPlan { mut create, adopt, grow, configure, mut problems, conflict, pins, .. } =
             self.plan_topics(link, source, only).await?;
+        problems.extend(conflict);
         let image = self.applied.image();
         create.retain(|(topic, _)| {
             let allowed = self.owners.check_mirror(&image, &link.mirror, &topic.name);
@@ -169,6 +176,7 @@ impl Mirrors {
                 }
             }
         }
+        Box::pin(self.hold_back_conflicts(link, source, &mut plan)).await;
         for (topic, _) in &mut plan.create {
             let Some(earlier) = reverse::predecessor(&image, &link.mirror, &topic.name) else { continue };
             // What does not follow the source stays as this cluster had it.
@@ -194,7 +202,7 @@ impl Mirrors {
     ) {
         let name = described.resource_name.clone();
         let partitions = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
-        let mut configs = self.wanted_configs(plan, described);
+        let mut configs = self.wanted_configs(plan, image, described);
         let Some(local) = image.topics.by_name(&name) else {
             let replicas = topic.partitions.iter().map(|partition| partition.replica_nodes.len()).min().unwrap_or(1);
             let replicas = i16::try_from(replicas.min(image.brokers.len())).unwrap_or(1);
@@ -225,15 +233,31 @@ impl Mirrors {
     fn wanted_configs(
         &self,
         plan: &mut TopicPlan,
+        image: &MetadataImage,
         described: &DescribeConfigsResult,
     ) -> Vec<(ByteString, Option<ByteString>)> {
         let (validator, resource) =
             (TableValidator::new(self.config.clone()), ConfigResource::topic(&*described.resource_name));
+        let enabled = value_of(described, DEAD_LETTERS_ENABLE).unwrap_or("false");
+        let enabled = BTreeMap::from([(DEAD_LETTERS_ENABLE.to_owned(), enabled.to_owned())]);
+        let copy_keeps_letters = self.config.keeps_dead_letters(image, &described.resource_name, Some(&enabled));
         let mut wanted = Vec::new();
         for config in
             described.configs.iter().filter(|config| !is_site_key(&config.name) && !is_tiering_key(&config.name))
         {
             let (key, Some(value)) = (&config.name, &config.value) else { continue };
+            if config.config_source != TOPIC_OVERRIDE && kept_letters::LIMITS.contains(&&**key) {
+                // This is no default of the source's other topics. Only a copy that would lose the letters gets it.
+                let source_keeps_letters = config.config_source == Source::Default as i8
+                    && value == kept_letters::UNLIMITED
+                    && (key == "retention.ms" || kept_letters::is_enabled(&enabled));
+                let is_needed =
+                    source_keeps_letters && self.topic_defaults().get(&**key).is_some_and(|it| *it != **value);
+                if copy_keeps_letters || source_keeps_letters {
+                    wanted.push((key.clone(), (is_needed && !copy_keeps_letters).then(|| value.clone())));
+                    continue;
+                }
+            }
             let alone = || BTreeMap::from([(key.to_string(), value.to_string())]);
             let differs = || self.config.topic(Some(&alone())) != self.config.topic(None);
             let is_set = config.config_source == TOPIC_OVERRIDE

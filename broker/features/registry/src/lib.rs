@@ -9,6 +9,7 @@
 //! |---|---|
 //! | Parsing schemas, compatibility and decoding records | `goatq-schema` |
 //! | Reading and writing `_schemas`, and validating records | `schemas` in `goatq-node` |
+//! | Refusing copies whose [ids conflict](IdConflicts) | `schema_ids` in `goatq-mirror` and `goatq-admin` |
 //! | Commands | `schema` in `goatq-cli`; `schemas` in `goatq-admin` |
 
 mod access;
@@ -17,6 +18,7 @@ mod cache;
 mod conflicts;
 mod content;
 mod contract;
+mod id_conflicts;
 mod json;
 mod outcome;
 mod record;
@@ -30,6 +32,7 @@ mod subject;
 pub use access::{Access, Operation};
 pub use api::Context;
 pub use cache::Cache;
+pub use id_conflicts::IdConflicts;
 pub use outcome::{Change, Outcome, Response};
 pub use record::{BadRecord, Record};
 pub use request::{Kind, Request};

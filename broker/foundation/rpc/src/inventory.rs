@@ -123,7 +123,7 @@ impl StateKind {
             Self::Topics | Self::Records | Self::Offsets | Self::Owners => Carried::Yes,
             Self::Schemas => Carried::No("their subjects keep the old name"),
             Self::Queues => Carried::No("their settings keep the old name"),
-            Self::Acls => Carried::No("grant access to the new name with `goatq acl create`"),
+            Self::Acls => Carried::No("only DENY rules are copied, so grant access with `goatq acl create`"),
             // These name no topic.
             Self::Users
             | Self::AccessKeys

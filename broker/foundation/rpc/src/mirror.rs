@@ -21,6 +21,8 @@ pub const VERSION: i16 = 10_000;
 pub const COPY_PROPERTY: &str = "goatq.copy";
 /// The property with which a creation accepts pinned defaults and adopts none.
 pub const PIN_PROPERTY: &str = "goatq.pin.defaults";
+/// The property with which a mirror copies topics whose schema ids mean other schemas in this cluster.
+pub const SCHEMA_CONFLICTS_PROPERTY: &str = "goatq.allow.schema.conflicts";
 /// Begins each warning or note that the operator should settle.
 pub const RISK: &str = "RISK: ";
 /// The message for a call that a broker cannot parse, as when it is of an earlier release.

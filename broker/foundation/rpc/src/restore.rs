@@ -15,6 +15,9 @@ pub struct TopicDescription {
     pub leader_epochs: Vec<i32>,
     /// The configs that are set on the topic.
     pub configs: BTreeMap<String, String>,
+    /// Whether it is a dead-letter topic, whose retention does not follow the cluster's defaults.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keeps_letters: bool,
 }
 
 #[derive(Debug, Serialize, Deserialize)]

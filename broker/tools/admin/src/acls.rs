@@ -3,6 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
+use goatq_metadata::image;
 use goatq_protocol::message::create_acls::AclCreation;
 use goatq_protocol::message::delete_acls::DeleteAclsFilter;
 use goatq_protocol::message::describe_acls::{AclDescription, DescribeAclsResource};
@@ -97,6 +98,10 @@ impl AclFilter {
     }
 }
 
+fn unknown() -> AdminError {
+    AdminError::new(ErrorKind::Failed, "an ACL has an unknown type; use a newer goatq")
+}
+
 impl Acl {
     fn new(resource: &DescribeAclsResource, acl: &AclDescription) -> Option<Self> {
         Some(Self {
@@ -107,6 +112,30 @@ impl Acl {
             pattern_type: PatternType::from_id(resource.pattern_type)?,
             operation: Operation::from_id(acl.operation)?,
             permission: Permission::from_id(acl.permission_type)?,
+        })
+    }
+
+    pub(crate) fn from_stored(acl: &image::Acl) -> Result<Self> {
+        Ok(Self {
+            principal: acl.principal.to_string(),
+            host: acl.host.to_string(),
+            resource_type: ResourceType::from_id(acl.resource_type.id()).ok_or_else(unknown)?,
+            resource_name: acl.resource_name.to_string(),
+            pattern_type: PatternType::from_id(acl.pattern_type.id()).ok_or_else(unknown)?,
+            operation: Operation::from_id(acl.operation.id()).ok_or_else(unknown)?,
+            permission: if acl.allows { Permission::Allow } else { Permission::Deny },
+        })
+    }
+
+    pub(crate) fn to_stored(&self) -> Result<image::Acl> {
+        Ok(image::Acl {
+            principal: self.principal.as_str().into(),
+            host: self.host.as_str().into(),
+            resource_type: image::ResourceType::from_id(self.resource_type as i8).ok_or_else(unknown)?,
+            resource_name: self.resource_name.as_str().into(),
+            pattern_type: image::PatternType::from_id(self.pattern_type as i8).ok_or_else(unknown)?,
+            operation: image::AclOperation::from_id(self.operation as i8).ok_or_else(unknown)?,
+            allows: self.permission == Permission::Allow,
         })
     }
 
@@ -142,7 +171,6 @@ impl Admin {
         self.call(Target::Any, &request, 3, |response| {
             check(response.error_code, response.error_message.as_deref())?;
             let acls = response.resources.iter().flat_map(|on| on.acls.iter().map(move |acl| Acl::new(on, acl)));
-            let unknown = || AdminError::new(ErrorKind::Failed, "an ACL has an unknown type; use a newer goatq");
             let mut acls = acls.collect::<Option<Vec<_>>>().ok_or_else(unknown)?;
             acls.sort();
             Ok(acls)

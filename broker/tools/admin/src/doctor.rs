@@ -1,6 +1,7 @@
-//! Finds risks in a running cluster. This file collects the facts; the submodules hold the rules and do no I/O.
+//! Finds risks in a running cluster. This file collects most facts, and the submodules hold the rules.
 
 mod balancer;
+mod dead_letters;
 mod defaults;
 pub mod integrity;
 mod nodes;
@@ -34,7 +35,7 @@ use super::topics::Topic;
 use super::{Admin, AdminError, ErrorKind, Result, Target, check, single};
 
 /// The values of [`Finding::check`].
-pub const CHECKS: [&str; 23] = [
+pub const CHECKS: [&str; 24] = [
     "quorum",
     "brokers",
     "addresses",
@@ -46,6 +47,7 @@ pub const CHECKS: [&str; 23] = [
     "topic-configs",
     "settings",
     "queues",
+    dead_letters::CHECK,
     "disks",
     "clocks",
     "descriptors",
@@ -129,7 +131,7 @@ impl Admin {
         Ok(self.doctor_with_notes().await?.0)
     }
 
-    /// Also returns lines about the scrubber and passwords that are no risks.
+    /// Also returns lines about the scrubber, passwords and dead letters that are no risks.
     pub fn doctor_with_notes(&self) -> LocalBoxFuture<'_, Result<(Vec<Finding>, Vec<String>)>> {
         Box::pin(async move {
             let survey = self.survey().await?;
@@ -166,9 +168,11 @@ impl Admin {
             findings.extend(self.check_retention(&serving).await);
             findings.extend(attempt("settings", self.check_defaults(&survey)).await);
             findings.extend(passwords::finding(&survey));
+            let (pending, letter_notes) = Box::pin(dead_letters::check(self, &topics)).await;
+            findings.extend(pending);
             findings.sort_by_key(|finding| finding.severity);
             let notes = integrity::activity(&scrubbers).into_iter().chain(integrity::notes(&scrubbers, &topics));
-            Ok((findings, notes.chain(passwords::note(&survey)).collect()))
+            Ok((findings, notes.chain(passwords::note(&survey)).chain(letter_notes).collect()))
         })
     }
 

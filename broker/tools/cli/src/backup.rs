@@ -117,7 +117,7 @@ struct RestoreArgs {
     at: Option<i64>,
     #[command(flatten)]
     selection: SelectionArgs,
-    /// A new name for the one topic that --topics selects.
+    /// A new name for the one topic that --topics selects. It gets the DENY rules of the old name.
     #[arg(long, value_name = "NAME", requires = "topics")]
     rename_to: Option<String>,
     /// Replicas per partition [default: as in the backup, adjusted to this cluster].
@@ -138,6 +138,9 @@ struct RestoreArgs {
     /// Keep each topic's retention, even if it deletes restored records at once.
     #[arg(long)]
     apply_retention: bool,
+    /// Restore topics even if their schema ids mean other schemas in this cluster's registry.
+    #[arg(long)]
+    allow_schema_conflicts: bool,
     /// Check that the topics can be created, show the changes of access and the warnings, and change nothing.
     #[arg(long)]
     dry_run: bool,
@@ -273,6 +276,7 @@ async fn restore(admin: &Admin, client: &ClientArgs, arguments: &RestoreArgs) ->
         include_deleted: arguments.include_deleted,
         allow_gaps: arguments.allow_gaps,
         apply_retention: arguments.apply_retention,
+        allow_schema_conflicts: arguments.allow_schema_conflicts,
         dry_run: arguments.dry_run,
         parallel: arguments.source.store.parallel,
         now_ms: SystemClock::new().wall_ms(),

@@ -14,7 +14,7 @@ use goatq_metadata::record::{MirrorRecord, SourceProperty};
 use goatq_protocol::ErrorCode;
 use goatq_rpc::mirror::{
     COPY_PROPERTY, Difference, MirrorCall, MirrorState, MirrorStatus, PIN_PROPERTY, PartitionStatus, Promote,
-    Promotion, RISK, Removal, Remove, Survey, is_secret,
+    Promotion, RISK, Removal, Remove, SCHEMA_CONFLICTS_PROPERTY, Survey, is_secret,
 };
 use goatq_security::Properties;
 use goatq_security::providers::Providers;
@@ -104,6 +104,9 @@ pub struct CreateArgs {
     /// such configs unless you declare them, which can delete records.
     #[arg(long)]
     pin_defaults: bool,
+    /// Copy topics even if their schema ids mean other schemas in this cluster's registry.
+    #[arg(long)]
+    allow_schema_conflicts: bool,
     /// List what would be copied and what cannot be, compare the clusters' settings, and change nothing.
     #[arg(long)]
     dry_run: bool,
@@ -263,6 +266,9 @@ fn creation(arguments: &CreateArgs, mut properties: Properties) -> MirrorCall {
     properties.extend((!arguments.copy.is_empty()).then(|| (COPY_PROPERTY.to_owned(), arguments.copy.join(","))));
     if arguments.pin_defaults {
         properties.insert(PIN_PROPERTY.to_owned(), "true".to_owned());
+    }
+    if arguments.allow_schema_conflicts {
+        properties.insert(SCHEMA_CONFLICTS_PROPERTY.to_owned(), "true".to_owned());
     }
     let mirror = MirrorRecord {
         name: arguments.name.clone().into(),

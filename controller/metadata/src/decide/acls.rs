@@ -102,6 +102,19 @@ fn applies_to(acl: &Acl, name: &str) -> bool {
     }
 }
 
+/// Returns the DENY rules that a topic needs under its `new` name, so that it escapes none of its `old` name. The
+/// `current` ACLs are in force, and the `former` ones come from a backup.
+pub fn escaped_denials(current: &[Acl], former: &[Acl], old: &str, new: &str) -> Vec<Acl> {
+    let denies =
+        |acl: &Acl, name: &str| !acl.allows && acl.resource_type == ResourceType::Topic && applies_to(acl, name);
+    let for_new = |acl: &Acl| Acl { resource_name: new.into(), pattern_type: PatternType::Literal, ..acl.clone() };
+    let mut escaped: BTreeSet<Acl> = current.iter().chain(former).filter(|acl| denies(acl, old)).map(for_new).collect();
+    for acl in current.iter().filter(|acl| denies(acl, new)) {
+        escaped.remove(&for_new(acl));
+    }
+    escaped.into_iter().collect()
+}
+
 impl Command for CreateAcls {
     type Response = Result<(), TooManyAcls>;
 
@@ -193,6 +206,36 @@ mod tests {
         assert_eq!(found(NamePattern::Only(PatternType::Prefixed), None), ["go"]);
         let denied = AclFilter { allows: Some(false), ..AclFilter::default() };
         assert!(!denied.matches(&acls[0]));
+    }
+
+    #[test]
+    fn a_new_name_gets_the_denials_that_it_would_escape() {
+        let deny = |name: &str, pattern_type| Acl {
+            resource_type: ResourceType::Topic,
+            resource_name: name.into(),
+            pattern_type,
+            principal: "User:eve".into(),
+            host: "*".into(),
+            operation: AclOperation::Read,
+            allows: false,
+        };
+        let copy = deny("pay-2", PatternType::Literal);
+        // The rule, and whether the new name needs a copy if the rule is in force, and if only a backup has it.
+        let cases = [
+            (deny("pay-1", PatternType::Literal), true, true),
+            (deny("pay-1", PatternType::Prefixed), true, true),
+            (deny("pay", PatternType::Prefixed), false, true),
+            (deny("*", PatternType::Literal), false, true),
+            (deny("pay", PatternType::Literal), false, false),
+            (Acl { allows: true, ..deny("pay-1", PatternType::Literal) }, false, false),
+            (Acl { resource_type: ResourceType::Group, ..deny("pay-1", PatternType::Literal) }, false, false),
+        ];
+        for (acl, if_current, if_former) in cases {
+            let rules = [acl];
+            let expected = |is_needed: bool| Vec::from_iter(is_needed.then(|| copy.clone()));
+            assert_eq!(escaped_denials(&rules, &[], "pay-1", "pay-2"), expected(if_current), "{rules:?}");
+            assert_eq!(escaped_denials(&[], &rules, "pay-1", "pay-2"), expected(if_former), "{rules:?}");
+        }
     }
 
     #[test]

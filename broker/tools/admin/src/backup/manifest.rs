@@ -153,6 +153,9 @@ impl Manifest {
 
     /// Returns a topic's `retention.ms` or `retention.bytes`, if it deletes by that limit.
     pub(super) fn retention(&self, topic: &TopicDescription, key: &str) -> Option<i64> {
+        if topic.keeps_letters && !topic.configs.contains_key(key) {
+            return None;
+        }
         let deletes = self.config(topic, "cleanup.policy").to_lowercase().contains("delete");
         self.config(topic, key).parse().ok().filter(|limit| deletes && *limit >= 0)
     }

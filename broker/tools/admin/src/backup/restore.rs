@@ -2,9 +2,11 @@
 
 mod access;
 mod as_of;
+mod denials;
 mod expiry;
 mod plan;
 mod retention;
+mod schema_ids;
 
 use std::collections::BTreeMap;
 
@@ -47,6 +49,8 @@ pub struct RestoreOptions {
     pub allow_gaps: bool,
     /// Whether retention may delete restored records at once.
     pub apply_retention: bool,
+    /// Whether to restore topics whose schema ids mean other schemas in this cluster.
+    pub allow_schema_conflicts: bool,
     pub dry_run: bool,
     pub parallel: usize,
     pub now_ms: i64,
@@ -98,12 +102,15 @@ impl Admin {
         self.require_backups().await?;
         let started = Instant::now();
         let now_ms = || options.now_ms.saturating_add(started.elapsed().as_millis().try_into().unwrap_or(i64::MAX));
-        let plan = &Box::pin(Plan::new(repository, options)).await?;
+        let plan = &Box::pin(Plan::new(repository, options, self.format_levels().await?.0)).await?;
         if !options.dry_run {
             plan.require_whole()?;
         }
-        let (mut access, planned_ms) = (self.plan_access(plan).await?, now_ms());
+        let unchecked_ids = Box::pin(self.check_schema_ids(repository, plan)).await?;
+        let mut access = self.plan_access(plan).await?;
+        let planned_ms = now_ms();
         let expiries = Expiries::of(repository, plan, &access.settings).await?;
+        self.deny_first(&access.denials, plan.request(planned_ms)).await?;
         let request = plan.request(planned_ms);
         let name = request.name.clone();
         let names = request.topics.iter().map(|topic| topic.name.clone()).collect();
@@ -120,13 +127,11 @@ impl Admin {
                 Vec::new()
             },
             copied_bytes: 0,
-            warnings: begun
-                .warnings
-                .into_iter()
-                .chain(access.warning)
-                .chain(self.schema_warning(plan).await?)
-                .collect(),
+            warnings: begun.warnings,
         };
+        restored
+            .warnings
+            .extend([access.warning, unchecked_ids, self.schema_warning(plan).await?].into_iter().flatten());
         if options.dry_run {
             restored.warnings.splice(..0, plan.warnings(planned_ms));
             restored.warnings.extend(expiries.extend(&mut access.settings, plan, planned_ms));

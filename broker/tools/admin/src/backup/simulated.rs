@@ -99,6 +99,7 @@ impl BackupCommand {
             include_deleted: false,
             allow_gaps: false,
             apply_retention: false,
+            allow_schema_conflicts: false,
             dry_run: false,
             parallel: PARALLEL,
             now_ms: backup,

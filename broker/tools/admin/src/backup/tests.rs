@@ -70,7 +70,14 @@ fn plan(time: i64, partitions: usize, hours: &Range<i64>) -> (Manifest, Vec<Job>
         delete_retention_ms: 0,
     });
     let (jobs, leader_epochs) = (jobs.collect(), vec![3; partitions]);
-    let description = TopicDescription { name, id: TOPIC, replication_factor: 1, leader_epochs, configs: [].into() };
+    let description = TopicDescription {
+        name,
+        id: TOPIC,
+        replication_factor: 1,
+        leader_epochs,
+        configs: [].into(),
+        keeps_letters: false,
+    };
     let topics = vec![TopicCopy { description, partitions: vec![PartitionCopy::empty(start, time_ms); partitions] }];
     (Manifest { cluster_id: "cluster".to_owned(), time_ms, topics, ..Manifest::default() }, jobs)
 }

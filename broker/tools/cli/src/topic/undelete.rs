@@ -33,7 +33,7 @@ pub struct Undelete {
     /// Only list the recoverable topics.
     #[arg(long, conflicts_with_all = ["new_name", "force"])]
     list: bool,
-    /// Give the topic this name, for example because its own is taken.
+    /// Give the topic this name, for example because its own is taken. It gets the DENY rules of the old name.
     #[arg(long = "as", value_name = "NAME", requires = "selection")]
     new_name: Option<String>,
     /// Undelete the topic even if partitions are offline or may have lost records.

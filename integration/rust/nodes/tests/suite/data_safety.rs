@@ -3,4 +3,4 @@
 mod quarantine;
 mod refusals;
 pub(crate) mod support;
-mod upgrade;
+pub(crate) mod upgrade;

@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 
 use goatq_config::internal_topic::InternalTopic;
 use goatq_config::queue::registry::TOPICS;
-use goatq_metadata::image::ConfigKind;
+use goatq_metadata::image::{Acl, ConfigKind};
 use goatq_rpc::backup::{BackupCall, CREATE_KEY, Settings};
 
+use super::denials;
 use super::plan::Plan;
 use crate::backup::calls::is_unknown_call;
 use crate::backup::{Part, Selection};
@@ -18,6 +19,8 @@ pub(super) struct Access {
     /// The users, ACLs and quotas among them that the cluster lacks.
     pub(super) changes: Vec<String>,
     pub(super) warning: Option<String>,
+    /// The ACLs among them that a renamed topic takes from its old name.
+    pub(super) denials: Vec<Acl>,
 }
 
 impl Admin {
@@ -68,13 +71,15 @@ impl Admin {
                 *names = renamed.collect::<Vec<_>>().join(",");
             }
         }
+        let denials = self.plan_denials(plan).await?;
+        denials::add(&mut settings, &denials);
         let call = BackupCall::PreviewAccess(settings.clone());
         let changes = match self.backup_call_any(&call).await {
             Err(error) if is_unknown_call(&error) => settings.access_changes(),
             changes => changes?,
         };
         let warning = warning.or(self.check_keys(&settings, &changes).await?);
-        Ok(Access { settings, changes, warning })
+        Ok(Access { settings, changes, warning, denials })
     }
 
     /// Returns what a restore of these topics would leave out of the settings, or change. Release 0.6 cannot tell.

@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use goatq_config::queue::DEAD_LETTER_TOPIC;
+use goatq_config::queue::{DEAD_LETTER_TOPIC, TopicQueue, kept_letters};
 use goatq_config::schemas::TOPIC as SCHEMAS;
 use goatq_config::table::is_site_key;
-use goatq_metadata::decide::mirrors::literal_acls;
-use goatq_metadata::image::{ConfigResource, ResourceType};
+use goatq_metadata::format::Gate;
+use goatq_metadata::image::ConfigResource;
 use goatq_rpc::restore::{BeginRestore, TopicDescription};
 
 use super::RestoreOptions;
@@ -34,10 +34,12 @@ pub(super) struct Plan<'a> {
     /// Of each restored topic.
     retention: Vec<Retention>,
     notes: Vec<String>,
+    /// The cluster's format level.
+    level: i16,
 }
 
 impl<'a> Plan<'a> {
-    pub(super) async fn new(repository: &Repository, options: &'a RestoreOptions) -> Result<Self> {
+    pub(super) async fn new(repository: &Repository, options: &'a RestoreOptions, level: i16) -> Result<Self> {
         // The first backup after the time has lost the least to retention and compaction.
         let first_after = options.at_ms.and_then(|at_ms| repository.backups.range(id_at(at_ms)..).next());
         let id = options.backup.as_ref().or(first_after.map(|(id, _)| id)).map_or(repository.newest()?, String::as_str);
@@ -63,7 +65,7 @@ impl<'a> Plan<'a> {
         let (gaps, retention, notes) = Default::default();
         let is_earlier = options.at_ms.is_some() || id != repository.newest()?;
         let skips_schema_ids = is_earlier && options.rename_to.is_none() && options.selection.has_topic(SCHEMAS);
-        let mut plan = Self { options, manifest, previous, point, skips_schema_ids, gaps, retention, notes };
+        let mut plan = Self { options, manifest, previous, point, skips_schema_ids, gaps, retention, notes, level };
         let count = plan.topics().count();
         if options.rename_to.is_some() && count != 1 {
             return Err(AdminError::new(ErrorKind::Invalid, format!("--rename-to needs one topic, but {count} match")));
@@ -79,19 +81,9 @@ impl<'a> Plan<'a> {
                 .push(Retention::of(repository, (&plan.manifest, topic), plan.target(topic), options.parallel).await?);
         }
         let idle = options.selection.idle_exclusions(plan.manifest.topics.iter().map(|topic| &*topic.description.name));
-        plan.notes.extend([idle, plan.escaped_denials()].concat());
+        plan.notes.extend(idle);
         plan.notes.extend((count == 0).then(|| format!("backup {id} has no topic to restore")));
         Ok(Self { retention, ..plan })
-    }
-
-    /// Warns of the backup's DENY ACLs that apply to a topic's old name but not to its new one.
-    fn escaped_denials(&self) -> Vec<String> {
-        let Some((topic, new)) = self.topics().next().zip(self.options.rename_to.as_ref()) else { return Vec::new() };
-        let covers = |acl, name: &str| literal_acls(acl, &[name.into()].into()).next().is_some();
-        let denials =
-            self.manifest.settings.acls.iter().filter(|acl| !acl.allows && acl.resource_type == ResourceType::Topic);
-        let escaped = denials.filter(|acl| covers(acl, &topic.description.name) && !covers(acl, new));
-        escaped.map(|acl| format!("this ACL does not apply to {new}, so create one that does: {acl}")).collect()
     }
 
     /// Returns the selected topics that the backup lacks.
@@ -184,6 +176,14 @@ impl<'a> Plan<'a> {
         // Another policy would let retention delete the schemas.
         let chosen = self.options.configs.clone().into_iter();
         target.configs.extend(chosen.filter(|(key, _)| target.name != SCHEMAS || key != "cleanup.policy"));
+        // A backup from an earlier format level does not tell a dead-letter topic from an SQS queue that takes letters.
+        let is_kept_here = self.level >= Gate::KeptDeadLetters.level()
+            && kept_letters::is_enabled(&target.configs)
+            && (target.keeps_letters || TopicQueue::build(&target.configs).is_none());
+        if target.keeps_letters && !is_kept_here {
+            kept_letters::add_limits(&mut target.configs);
+        }
+        target.keeps_letters = is_kept_here;
         target
     }
 

@@ -156,6 +156,46 @@ fn a_restore_brings_back_schemas_and_ids_continue() {
 }
 
 #[test]
+fn topics_are_not_copied_to_a_registry_in_which_their_ids_mean_other_schemas() {
+    let (source, from) = start_registry();
+    let folder = tempfile::tempdir().unwrap();
+    from.pipe("schema register orders-value - -t avro", ORDER);
+    from.pipe("schema register counts-value - -t avro", r#""int""#);
+    from.ok("topic create orders piped counts text -p 1");
+    // Only its records tell that `piped` uses id 1.
+    for (topic, value) in [("orders", VALID), ("piped", VALID), ("counts", "\0\0\0\0\x02\x02"), ("text", "text")] {
+        from.pipe(&format!("topic produce {topic} --raw"), value);
+    }
+    from.ok(&format!("backup create {}", folder.path().display()));
+    let restore = format!("backup restore {}", folder.path().display());
+    from.ok(&format!("{restore} --topics orders --rename-to again"));
+    let mirror = format!("mirror create m --source {}", source.bootstrap());
+
+    for copy in [&restore, &mirror] {
+        let (_target, to) = start_registry();
+        to.pipe("schema register own - -t avro", r#""string""#);
+        to.pipe("schema register same - -t avro", r#""int""#);
+        for flags in ["", " --dry-run"] {
+            let output = to.output(&format!("{copy} --topics orders,piped,counts,text{flags}"), b"");
+            let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+            assert!(!output.status.success() && text.contains("wrongly: orders (id 1), piped (id 1)"), "{text}");
+        }
+        assert!(!to.ok("topic list").contains("text"));
+        to.ok(&format!("{copy} --topics counts,text"));
+        let mut again = format!("{copy} --topics orders");
+        if *copy == mirror {
+            again += ",counts,text --replace";
+            to.ok(&again);
+            to.shows("mirror status", "orders (id 1)");
+        }
+        to.ok(&format!("{again} --allow-schema-conflicts"));
+        to.shows("topic list", "orders");
+    }
+    let (_empty, to) = start_registry();
+    to.ok(&format!("{restore} --topics orders"));
+}
+
+#[test]
 fn a_broker_serves_its_copy_while_the_topic_has_no_leader() {
     let mut cluster = Cluster::start_with(3, &[REGISTRY]).unwrap();
     let first = Cli::of(cluster.node(1));

@@ -15,7 +15,7 @@ use crate::data_safety::support::{assert_undamaged, metric, strays, wait_ready, 
 
 const FORMAT_LEVEL: &str = "goatq_format_level";
 
-fn start_on_fixture(release: &str) -> Node {
+pub(crate) fn start_on_fixture(release: &str) -> Node {
     let folder = tempfile::tempdir().unwrap();
     let archive = format!("{}/../../support/testdata/{release}-killed.tar.gz", env!("CARGO_MANIFEST_DIR"));
     assert!(Command::new("tar").args(["-xzf", &archive]).current_dir(&folder).status().unwrap().success());

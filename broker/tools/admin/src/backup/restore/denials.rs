@@ -1,0 +1,51 @@
+//! Gives a topic that is restored under a new name the DENY rules of its old name.
+
+use goatq_metadata::decide::acls::escaped_denials;
+use goatq_metadata::image::{self, AclOperation};
+use goatq_protocol::ErrorCode;
+use goatq_rpc::backup::{BackupCall, Settings};
+use goatq_rpc::restore::{BeginRestore, Begun};
+
+use super::plan::Plan;
+use crate::acls::{Acl, AclFilter, Permission, ResourceType};
+use crate::backup::Part;
+use crate::{Admin, Result};
+
+impl Admin {
+    /// Returns the rules that the new name lacks: those of this cluster, and those of the backup unless it skips ACLs.
+    pub(super) async fn plan_denials(&self, plan: &Plan<'_>) -> Result<Vec<image::Acl>> {
+        let Some((topic, new)) = plan.topics().next().zip(plan.options.rename_to.as_ref()) else {
+            return Ok(Vec::new());
+        };
+        let filter = AclFilter {
+            resource_type: Some(ResourceType::Topic),
+            permission: Some(Permission::Deny),
+            ..AclFilter::default()
+        };
+        let current = match self.acls(&filter).await {
+            Err(error) if error.code == Some(ErrorCode::SecurityDisabled) => Vec::new(),
+            acls => acls?.iter().map(Acl::to_stored).collect::<Result<_>>()?,
+        };
+        let stored = if plan.options.selection.has(Part::Acls) { &plan.manifest.settings.acls[..] } else { &[] };
+        Ok(escaped_denials(&current, stored, &topic.description.name, new))
+    }
+
+    /// Creates the rules before their topic, so that every broker has them when it gets the topic. Those against
+    /// writing would stop the restore, and go with the last settings.
+    pub(super) async fn deny_first(&self, denials: &[image::Acl], restore: BeginRestore) -> Result<()> {
+        let early = denials.iter().filter(|acl| !matches!(acl.operation, AclOperation::Create | AclOperation::Write));
+        let early = early.map(Acl::from_stored).collect::<Result<Vec<_>>>()?;
+        if early.is_empty() || restore.validate_only {
+            return Ok(());
+        }
+        // The name may be invalid, or belong to another topic.
+        self.backup_call_any::<Begun>(&BackupCall::Begin(BeginRestore { validate_only: true, ..restore })).await?;
+        self.create_acls(&early).await
+    }
+}
+
+/// Adds the rules that the settings lack.
+pub(super) fn add(settings: &mut Settings, denials: &[image::Acl]) {
+    settings.acls.retain(|acl| !denials.contains(acl));
+    settings.acls.extend_from_slice(denials);
+}
