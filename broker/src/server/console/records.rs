@@ -7,9 +7,9 @@ use bytes::Bytes;
 use goatq_admin::Admin;
 use goatq_admin::consume::{BatchSizes, ConsumedRecord, Cursor, FetchLimits, Sweep, Uncommitted};
 use goatq_admin::data_type::{DataType, DataTypes, Typed};
-use goatq_admin::filter::{Filter, Verdict};
 use goatq_admin::offsets::Position;
 use goatq_admin::schemas::codec::{Decoded, Decoder, Part};
+use goatq_filter::{Filter, Verdict};
 use serde::{Deserialize, Serialize};
 
 use super::call::{Call, invalid, json};

@@ -101,7 +101,7 @@ impl ConsumedRecord {
         Self { partition, offset, timestamp, key, value, headers: headers.collect(), transaction: None }
     }
 
-    pub(crate) fn raw_headers(&self) -> impl Iterator<Item = Header<'_>> + Clone {
+    pub fn raw_headers(&self) -> impl Iterator<Item = Header<'_>> + Clone {
         self.headers.iter().map(|(name, value)| (name.as_bytes(), value.as_deref()))
     }
 

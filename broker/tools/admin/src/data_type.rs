@@ -183,7 +183,7 @@ impl DataType {
     }
 
     /// Returns the object that a filter sees for a windowed key, or `None` for another type.
-    pub(crate) fn fields(self, bytes: &[u8]) -> Result<Option<Value>> {
+    pub fn fields(self, bytes: &[u8]) -> Result<Option<Value>> {
         let Some(WindowedKey { key, start, end, sequence }) = self.windowed(bytes)? else { return Ok(None) };
         let key = self.scalar.decode(key)?;
         let mut fields = json!({ "key": key, "start": start.to_string(), "start_ms": start.as_millisecond() });

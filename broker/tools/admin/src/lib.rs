@@ -16,7 +16,6 @@ pub mod dead_letters;
 pub mod doctor;
 pub mod elections;
 mod error;
-pub mod filter;
 mod format;
 pub mod groups;
 pub mod membership;

@@ -11,7 +11,7 @@ pub fn is_text(bytes: &[u8]) -> bool {
     str::from_utf8(bytes).is_ok_and(|text| text.chars().all(|it| !it.is_control() || "\t\r\n".contains(it)))
 }
 
-pub(crate) fn starts_like_json(bytes: &[u8]) -> bool {
+pub fn starts_like_json(bytes: &[u8]) -> bool {
     matches!(bytes_without_mark(bytes).trim_ascii_start(), [b'{' | b'[' | b'"', ..])
 }
 
@@ -21,7 +21,7 @@ pub(crate) fn to_hex(bytes: &[u8]) -> String {
 }
 
 /// Reads two digits per byte, with any white space between the bytes.
-pub(crate) fn from_hex(text: &str) -> Option<Vec<u8>> {
+pub fn from_hex(text: &str) -> Option<Vec<u8>> {
     let words: Result<Vec<_>, _> = text.split_whitespace().map(hex::decode).collect();
     Some(words.ok()?.concat())
 }
@@ -62,7 +62,7 @@ pub fn for_terminal(bytes: &[u8]) -> Vec<u8> {
 }
 
 /// Replaces an escape such as `\u00fc` in JSON, unless JSON needs it or its character is invisible.
-pub(crate) fn readable_json(bytes: &[u8]) -> Cow<'_, [u8]> {
+pub fn readable_json(bytes: &[u8]) -> Cow<'_, [u8]> {
     if !starts_like_json(bytes) || !bytes.contains(&b'\\') {
         return bytes.into();
     }
@@ -75,7 +75,7 @@ fn is_invisible(character: char) -> bool {
 }
 
 /// Replaces each of JSON's escapes by its character, unless that `stays_escaped`. The bytes need not be JSON.
-pub(crate) fn unescape(mut rest: &[u8], stays_escaped: impl Fn(char) -> bool) -> Vec<u8> {
+pub fn unescape(mut rest: &[u8], stays_escaped: impl Fn(char) -> bool) -> Vec<u8> {
     let mut plain = Vec::with_capacity(rest.len());
     while let Some(at) = rest.iter().position(|byte| *byte == b'\\') {
         plain.extend_from_slice(&rest[..at]);

@@ -73,7 +73,8 @@ const BROKER_CRATES: &[(&str, &[&str])] = &[
     ("api", &["node"]),
     ("admin", &["net", "rpc", "registry"]),
     ("sqs", &["api"]),
-    ("cli", &["admin"]),
+    ("filter", &["admin"]),
+    ("cli", &["filter"]),
     ("broker", &["sqs", "cli", "commit"]),
 ];
 /// The folders of `broker/` that hold those crates.

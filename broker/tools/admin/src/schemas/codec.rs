@@ -102,13 +102,13 @@ impl Decoded {
 }
 
 /// A key or value that names a schema.
-pub(crate) struct Encoded<'a> {
-    pub(crate) framed: Framed<'a>,
-    pub(crate) schema: Result<Arc<Schema>>,
+pub struct Encoded<'a> {
+    pub framed: Framed<'a>,
+    pub schema: Result<Arc<Schema>>,
 }
 
 impl Encoded<'_> {
-    pub(crate) fn json(&self, view: Option<&dyn View>) -> Result<String> {
+    pub fn json(&self, view: Option<&dyn View>) -> Result<String> {
         let json = match &self.schema {
             Ok(schema) => schema.decode_for(&self.framed.payload(), view).map_err(|error| invalid(error.to_string())),
             Err(error) => Err(error.clone()),
@@ -116,27 +116,27 @@ impl Encoded<'_> {
         json.map_err(|error| error.about(format_args!("schema {}", self.framed.id)))
     }
 
-    pub(crate) fn is_protobuf(&self) -> bool {
+    pub fn is_protobuf(&self) -> bool {
         self.schema.as_ref().is_ok_and(|schema| schema.kind() == SchemaType::Protobuf)
     }
 
-    pub(crate) fn has_enum_numbers(&self) -> bool {
+    pub fn has_enum_numbers(&self) -> bool {
         self.schema.as_ref().is_ok_and(|schema| schema.kind() != SchemaType::Json)
     }
 
-    pub(crate) fn lacks_registry(&self) -> bool {
+    pub fn lacks_registry(&self) -> bool {
         self.schema.as_ref().is_err_and(is_off)
     }
 
     /// Whether the part may only seem to name a schema, as a large long does.
-    pub(crate) fn is_doubtful(&self) -> bool {
+    pub fn is_doubtful(&self) -> bool {
         match &self.schema {
             Ok(_) => self.json(None).is_err(),
             Err(error) => error.kind == ErrorKind::NotFound,
         }
     }
 
-    pub(crate) fn decode(&self) -> Decoded {
+    pub fn decode(&self) -> Decoded {
         Decoded::new(Some(self.framed.id), self.json(None))
     }
 }
@@ -165,7 +165,7 @@ impl<'a> Decoder<'a> {
     }
 
     /// Finds the part's schema, without decoding the part.
-    pub(crate) async fn resolve<'r>(&mut self, record: &'r ConsumedRecord, part: Part) -> Option<Encoded<'r>> {
+    pub async fn resolve<'r>(&mut self, record: &'r ConsumedRecord, part: Part) -> Option<Encoded<'r>> {
         let framed = part.framed(record)?;
         let key = (part, framed.id);
         if !self.cache.contains_key(&key) {

@@ -9,10 +9,10 @@ use std::time::Duration;
 use anyhow::ensure;
 use clap::Args;
 use goatq_admin::consume::{ConsumedRecord, FetchLimits};
-use goatq_admin::filter::Verdict;
 use goatq_admin::offsets::Position;
 use goatq_admin::schemas::codec::Part;
 use goatq_admin::{Admin, AdminError};
+use goatq_filter::Verdict;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use clap::Args;
 use goatq_admin::consume::ConsumedRecord;
 use goatq_admin::data_type::DataTypes;
-use goatq_admin::filter::{Filter, Verdict};
 use goatq_admin::schemas::codec::Decoder;
 use goatq_admin::{Admin, AdminError, ErrorKind};
+use goatq_filter::{Filter, Verdict};
 
 use crate::exit::usage;
 use crate::table::{count, escape};

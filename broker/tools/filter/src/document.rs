@@ -8,8 +8,8 @@ use serde_json::{Map, Value};
 use super::syntax::{Expression, blank_strings};
 use super::views::ChangedView;
 use super::{Candidate, invalid};
-use crate::Result;
-use crate::schemas::codec::Part;
+use goatq_admin::Result;
+use goatq_admin::schemas::codec::Part;
 
 pub(super) const FIELDS: [&str; 6] = ["key", "value", "headers", "partition", "offset", "timestamp"];
 const MAX_PART_BYTES: usize = 16 << 20;

@@ -14,8 +14,8 @@ use serde_json_path::JsonPath;
 use super::invalid;
 use super::operands::{Comparison, Operands, Span, filters};
 use super::syntax::unquote;
-use crate::Result;
-use crate::consume::ConsumedRecord;
+use goatq_admin::Result;
+use goatq_admin::consume::ConsumedRecord;
 
 /// A segment in the outline that is a name: `.id` or `['id']`.
 static NAME: LazyLock<Regex> =

@@ -15,7 +15,7 @@ use serde_json_path::functions::{LogicalType, NodesType, ValueType};
 use super::document::{Hidden, address};
 use super::invalid;
 use super::text::field_start;
-use crate::Result;
+use goatq_admin::Result;
 
 /// Limits a compiled pattern. A class such as `\w` takes about 50 KB for each repetition.
 const MAX_PATTERN_BYTES: usize = 4 << 20;

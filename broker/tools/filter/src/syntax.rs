@@ -17,8 +17,8 @@ use super::functions::{self, Pattern};
 use super::operands::Operands;
 use super::paths::Paths;
 use super::{Candidate, invalid};
-use crate::Result;
-use crate::schemas::codec::Part;
+use goatq_admin::Result;
+use goatq_admin::schemas::codec::Part;
 
 const EXAMPLE: &str = "@.value.customer.name == 'Müller' && @.headers.source == 'web'";
 /// The query selects the record from an array that holds only the record.

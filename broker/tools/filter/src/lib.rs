@@ -19,10 +19,10 @@ mod tests;
 mod text;
 mod views;
 
-use crate::consume::ConsumedRecord;
-use crate::data_type::{DataType, DataTypes, Typed};
-use crate::schemas::codec::{Decoded, Decoder, Encoded, Part};
-use crate::{AdminError, ErrorKind, Result};
+use goatq_admin::consume::ConsumedRecord;
+use goatq_admin::data_type::{DataType, DataTypes, Typed};
+use goatq_admin::schemas::codec::{Decoded, Decoder, Encoded, Part};
+use goatq_admin::{AdminError, ErrorKind, Result};
 use syntax::Expression;
 use text::Text;
 
