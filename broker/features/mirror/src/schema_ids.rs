@@ -47,8 +47,9 @@ async fn read_source(
     let fetch_offset = match offset {
         Some(offset) => offset,
         None => {
-            let starts = link.source.list_offsets(address, &[(topic.into(), partition, epoch)], EARLIEST_TIMESTAMP);
-            *starts.await?.get(topic).and_then(|starts| starts.get(&partition)).ok_or_else(absent)?
+            let wanted = [(topic.into(), partition, epoch)];
+            let starts = link.source.list_offsets(address, &wanted, EARLIEST_TIMESTAMP).await?;
+            *starts.get(topic).and_then(|starts| starts.get(&partition)).ok_or_else(absent)?
         }
     };
     let partitions =
