@@ -62,7 +62,7 @@ fn a_restore_creates_the_denials_before_the_topic() {
     assert_eq!(app.ok("topic consume open -e"), "secret\n");
     let order = wait_until("the audit log has both steps", || {
         let log = secured.log();
-        Ok(log.find("may not Read Topic open").zip(log.find("began restore")))
+        Ok(log.find("Topic:Literal:open").zip(log.find("began restore")))
     });
     assert!(order.is_ok_and(|(denied, begun)| denied < begun), "{}", secured.log());
 
