@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytestring::ByteString;
 use goatq_cluster::auto_create::default_replication_factor;
 use goatq_config::layers::Source;
-use goatq_config::queue::{DEAD_LETTERS_ENABLE, kept_letters};
+use goatq_config::queue::{DEAD_LETTERS_ENABLE, DeadLetterPolicy, kept_letters};
 use goatq_config::schemas::TOPIC as SCHEMAS;
 use goatq_config::table::is_site_key;
 use goatq_config::tiering::is_tiering_key;
@@ -241,6 +241,9 @@ impl Mirrors {
         let enabled = value_of(described, DEAD_LETTERS_ENABLE).unwrap_or("false");
         let enabled = BTreeMap::from([(DEAD_LETTERS_ENABLE.to_owned(), enabled.to_owned())]);
         let copy_keeps_letters = self.config.keeps_dead_letters(image, &described.resource_name, Some(&enabled));
+        // A source with `log.retention.hours=-1` describes every topic as unlimited by default.
+        let has_prefix =
+            described.resource_name.starts_with(&self.config.with_layers(DeadLetterPolicy::build).name_prefix);
         let mut wanted = Vec::new();
         for config in
             described.configs.iter().filter(|config| !is_site_key(&config.name) && !is_tiering_key(&config.name))
@@ -250,7 +253,7 @@ impl Mirrors {
                 // This is no default of the source's other topics. Only a copy that would lose the letters gets it.
                 let source_keeps_letters = config.config_source == Source::Default as i8
                     && value == kept_letters::UNLIMITED
-                    && (key == "retention.ms" || kept_letters::is_enabled(&enabled));
+                    && (kept_letters::is_enabled(&enabled) || key == "retention.ms" && has_prefix);
                 let is_needed =
                     source_keeps_letters && self.topic_defaults().get(&**key).is_some_and(|it| *it != **value);
                 if copy_keeps_letters || source_keeps_letters {

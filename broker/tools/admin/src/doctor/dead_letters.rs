@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::time::Duration;
 
+use goatq_config::queue::DEAD_LETTERS_ENABLE;
 use goatq_config::queue::headers::DLQ_GROUP;
 use goatq_config::queue::kept_letters::UNLIMITED;
 use tokio::time::{Instant, timeout_at};
 
 use super::{Finding, Severity};
 use crate::client::PROBE_TIMEOUT;
-use crate::configs::ConfigEntry;
+use crate::configs::{ConfigEntry, value_of};
 use crate::consume::{Cursor, FetchLimits};
 use crate::offsets::Offsets;
 use crate::redrive::{History, Selection};
@@ -100,9 +101,12 @@ impl Tally<'_> {
     }
 }
 
-/// No other topic has an unlimited time as its built-in default.
+/// Returns whether a topic takes dead letters, and keeps them without having asked for that.
 fn is_kept(entries: &[ConfigEntry]) -> bool {
-    entries.iter().any(|it| it.name == RETENTION && it.source == "default" && it.value.as_deref() == Some(UNLIMITED))
+    value_of(entries, DEAD_LETTERS_ENABLE) == Some(true)
+        && entries
+            .iter()
+            .any(|it| it.name == RETENTION && it.source == "default" && it.value.as_deref() == Some(UNLIMITED))
 }
 
 /// Returns a finding for the letters that were not redriven, and notes about the others.
@@ -112,7 +116,9 @@ pub(super) async fn check(admin: &Admin, topics: &[Topic]) -> (Option<Finding>, 
     let mut kept = Vec::new();
     let find_bounds = async {
         // Other checks report the configs that cannot be read, and the partitions without a leader.
-        for (name, entries) in admin.configs_of_topics(topics, &[RETENTION]).await.unwrap_or_default() {
+        for (name, entries) in
+            admin.configs_of_topics(topics, &[DEAD_LETTERS_ENABLE, RETENTION]).await.unwrap_or_default()
+        {
             if entries.is_ok_and(|entries| is_kept(&entries)) {
                 kept.extend(topics.iter().find(|topic| topic.name == name).cloned());
             }

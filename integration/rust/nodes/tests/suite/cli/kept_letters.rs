@@ -131,7 +131,8 @@ fn running_partitions_keep_their_letters_once_the_level_rises() {
 
 #[test]
 fn the_doctor_counts_the_letters_that_were_not_redriven() {
-    let (_node, cli) = start_with(&[]);
+    // Every topic is then described as unlimited by default.
+    let (_node, cli) = start_with(&["log.retention.hours=-1"]);
     let findings = || {
         let all: Value = serde_json::from_slice(&cli.output("cluster doctor --json", b"").stdout).unwrap();
         let own = all.as_array().unwrap().iter().filter(|finding| finding["check"] == "dead-letters");
