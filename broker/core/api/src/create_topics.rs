@@ -7,7 +7,6 @@
 
 use bytestring::ByteString;
 use goatq_cluster::auto_create::default_replication_factor;
-use goatq_config::describe;
 use goatq_config::internal_topic::InternalTopic;
 use goatq_metadata::decide::topics::{CreateTopicError, CreateTopics, CreatedTopic, ManualAssignment, NewTopic};
 use goatq_metadata::image::{AclOperation, ResourceType};
@@ -22,6 +21,7 @@ use super::common::distinct::duplicates;
 use super::common::mutation_quota::MutationQuota;
 use super::common::submit::{refusal, submit};
 use super::common::topic_error::create_error_code;
+use super::describe_configs::in_effect;
 
 const CLEANUP_POLICY: &str = "cleanup.policy";
 
@@ -70,9 +70,8 @@ fn created(cx: &RequestContext, name: ByteString, topic: CreatedTopic) -> Creata
         let configs = Some(Vec::new());
         return CreatableTopicResult { name, topic_id, configs, topic_config_error_code, ..Default::default() };
     }
-    let mut entries = cx.node.config.with_layers(|layers| describe::topic(&topic.configs, layers, |_| true));
     let factor = usize::try_from(topic.replication_factor).unwrap_or(1);
-    super::describe_configs::in_effect::apply_to_topic(&mut entries, &cx.node.image(), &topic.configs, factor);
+    let entries = in_effect::topic(&cx.node.config, &cx.node.image(), &name, &topic.configs, factor, |_| true);
     let configs = entries.into_iter().map(|entry| CreatableTopicConfigs {
         name: entry.name.into(),
         value: entry.value.map(ByteString::from),

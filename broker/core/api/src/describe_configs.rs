@@ -112,10 +112,8 @@ fn topic(cx: &RequestContext, name: &str, options: &DescribeOptions<'_>) -> Resu
     };
     let none = BTreeMap::new();
     let overrides = image.config(&ConfigResource::topic(name)).unwrap_or(&none);
-    let mut entries =
-        cx.node.config.with_layers(|layers| describe::topic(overrides, layers, |key| options.includes(key)));
-    in_effect::apply_to_topic(&mut entries, &image, overrides, topic.partition(0).map_or(1, |it| it.factor()));
-    Ok(entries)
+    let factor = topic.partition(0).map_or(1, |partition| partition.factor());
+    Ok(in_effect::topic(&cx.node.config, &image, name, overrides, factor, |key| options.includes(key)))
 }
 
 fn broker(cx: &RequestContext, name: &str, options: &DescribeOptions<'_>) -> Result<Vec<Described>, WireError> {

@@ -123,14 +123,18 @@ impl<'a> Layers<'a> {
         list_items(self.value(name).unwrap_or_default())
     }
 
+    /// Returns whether a value of this broker would delete records earlier than the cluster's shared value does.
+    pub(crate) fn deletes_early(&self, name: &str, value: &str) -> bool {
+        let Some(shared) = self.settings.shared_retention.get(name) else { return false };
+        RETENTION.iter().any(|setting| setting.key == name && setting.deletes_earlier(value, shared))
+    }
+
     /// Like [`Self::values`], without a config of this broker that would delete records earlier than the others do.
     fn topic_values(&self, names: &[&'static str]) -> Vec<Layered<'a>> {
-        let deletes_earlier = |Layered { name, value, .. }: &Layered<'_>| {
-            let Some(shared) = self.settings.shared_retention.get(name) else { return false };
-            RETENTION.iter().any(|setting| setting.key == *name && setting.deletes_earlier(value, shared))
-        };
         let mut found = self.values(names);
-        found.retain(|layered| layered.source != Source::DynamicBroker || !deletes_earlier(layered));
+        found.retain(|layered| {
+            layered.source != Source::DynamicBroker || !self.deletes_early(layered.name, layered.value)
+        });
         found
     }
 

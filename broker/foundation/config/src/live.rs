@@ -182,6 +182,13 @@ impl LiveConfig {
     fn publish(&self, dynamic: Dynamic, config: Arc<BrokerConfig>, unusable: BTreeMap<String, String>) {
         warn_about_ignored_keys(&self.dynamic(), &dynamic);
         let settings = self.current.read().settings.clone();
+        let layers = Layers { settings: &settings, dynamic: &dynamic };
+        for (key, value) in dynamic.broker.iter().filter(|(key, value)| layers.deletes_early(key, value)) {
+            tracing::warn!(
+                "this broker's dynamic config {key}={value} has no effect, because it would delete records earlier \
+                 than the cluster's value. Set it for the whole cluster, or for single topics"
+            );
+        }
         let next = Current::new(settings, dynamic, config);
         let mut current = self.current.write();
         *current = Current { unusable, hosts: std::mem::take(&mut current.hosts), ..next };

@@ -68,12 +68,13 @@ const BROKER_CRATES: &[(&str, &[&str])] = &[
     ("coordinator", &["config", "rpc"]),
     ("coordinator-host", &["cluster", "coordinator"]),
     ("queues", &["coordinator-host"]),
-    ("mirror", &["queues"]),
-    ("node", &["mirror", "registry"]),
+    ("mirror", &["queues", "registry"]),
+    ("node", &["mirror"]),
     ("api", &["node"]),
-    ("admin", &["net", "rpc", "schema"]),
+    ("admin", &["net", "rpc", "registry"]),
     ("sqs", &["api"]),
-    ("cli", &["admin"]),
+    ("filter", &["admin"]),
+    ("cli", &["filter"]),
     ("broker", &["sqs", "cli", "commit"]),
 ];
 /// The folders of `broker/` that hold those crates.

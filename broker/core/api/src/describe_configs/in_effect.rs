@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use goatq_cluster::auto_create::{default_replication_factor, new_internal_topic};
-use goatq_config::describe::Described;
+use goatq_config::describe::{self, Described};
 use goatq_config::internal_topic::InternalTopic;
 use goatq_config::layers::Source;
 use goatq_config::{BrokerConfig, LiveConfig};
@@ -44,14 +44,19 @@ pub(super) fn apply(entries: &mut [Described], live: &LiveConfig, image: &Metada
     replace(entries, values.into_iter().flatten().chain([("cluster.id", image.cluster_id.to_string())]));
 }
 
-/// Like [`apply`], for a topic with these configs and this replication factor.
-pub(crate) fn apply_to_topic(
-    entries: &mut [Described],
+/// Describes a topic with these configs and this replication factor, with the defaults that follow from them.
+pub(crate) fn topic(
+    live: &LiveConfig,
     image: &MetadataImage,
+    name: &str,
     own: &BTreeMap<String, String>,
     factor: usize,
-) {
-    replace(entries, derived(image, Some(own), factor, "durability"));
+    include: impl Fn(&str) -> bool,
+) -> Vec<Described> {
+    let mut entries = live.with_layers(|layers| describe::topic(own, layers, include));
+    live.describe_kept_letters(image, name, own, &mut entries);
+    replace(&mut entries, derived(image, Some(own), factor, "durability"));
+    entries
 }
 
 /// Returns the minimum ISR and the durability, where nobody has set them.

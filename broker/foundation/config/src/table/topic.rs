@@ -31,7 +31,8 @@ keys! { pub(super) KEYS:
          flush.messages and flush.ms apply. Unless it is set here or for the cluster, it is fsync-majority where that \
          raises no minimum ISR and no unclean election can happen, and otherwise fsync.";
     "errors.deadletterqueue.group.enable" Boolean Some("false"), Medium Cluster Any, Honoured
-        "Whether share groups may use the topic as their dead-letter queue.";
+        "Whether share groups may use the topic as their dead-letter queue. Its retention.ms and retention.bytes then \
+         default to -1.";
     "file.delete.delay.ms" Long Some("60000"), Medium Cluster AtLeast(0), Honoured
         "How long files of deleted segments stay on disk before they are removed.";
     "flush.messages" Long Some("9223372036854775807"), Medium Cluster AtLeast(1), Honoured

@@ -25,7 +25,7 @@ const CHANGES: [(Gate, &str); 4] = [
     (Gate::DerivedDefaults, "All brokers share log.retention.ms, log.retention.bytes and log.cleanup.policy."),
     (
         Gate::KeptDeadLetters,
-        "A dead-letter topic without a retention of its own keeps its records until it is trimmed.",
+        "Dead-letter topics keep their records until you trim them, unless they have their own retention.",
     ),
 ];
 

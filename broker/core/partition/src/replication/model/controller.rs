@@ -91,7 +91,7 @@ impl Metadata {
     }
 
     /// Computes a partition change and applies it.
-    fn change(&mut self, scope: &Scope, change: impl FnOnce(Change<'_>) -> Change<'_>) {
+    fn change(&mut self, change: impl FnOnce(Change<'_>) -> Change<'_>) {
         let image = self.image();
         let unchanged = Change::of(&image, self.policy, self.marks.clone());
         let (record, marks) = change(unchanged).completed(self.alive()).finish(Uuid::ZERO, 0);
@@ -113,20 +113,20 @@ impl Metadata {
     pub(super) fn configure(&mut self, policy: CommitPolicy, scope: &Scope) {
         let former = std::mem::replace(&mut self.policy, policy);
         let former = if scope.fault == Some(Fault::FormerSyncsForgotten) { policy } else { former };
-        self.change(scope, |change| change.changed_from(former));
+        self.change(|change| change.changed_from(former));
     }
 
-    pub(super) fn reassign(&mut self, target: Option<&[i32]>, scope: &Scope) {
+    pub(super) fn reassign(&mut self, target: Option<&[i32]>) {
         let image = self.image();
         let to = target.map_or_else(|| Reassigned::cancelled(&image), |target| Reassigned::to(&image, target));
         if self.isr.iter().any(|id| to.replicas.contains(id)) {
-            self.change(scope, |change| change.reassigned(to, |_| Uuid::ZERO));
+            self.change(|change| change.reassigned(to, |_| Uuid::ZERO));
         }
     }
 
-    pub(super) fn confirm(&mut self, id: i32, broker_epoch: i64, changed_in: i32, scope: &Scope) {
+    pub(super) fn confirm(&mut self, id: i32, broker_epoch: i64, changed_in: i32) {
         if self.brokers[index(id)].epoch == broker_epoch {
-            self.change(scope, |change| change.confirmed(id, changed_in));
+            self.change(|change| change.confirmed(id, changed_in));
         }
     }
 
@@ -135,16 +135,16 @@ impl Metadata {
         move |id| !fenced[index(id)]
     }
 
-    pub(super) fn fence(&mut self, id: i32, scope: &Scope) {
+    pub(super) fn fence(&mut self, id: i32) {
         self.brokers[index(id)].fenced = true;
         let alive = self.alive();
-        self.change(scope, |change| change.offline(id, alive));
+        self.change(|change| change.offline(id, alive));
     }
 
-    pub(super) fn unfence(&mut self, id: i32, scope: &Scope) {
+    pub(super) fn unfence(&mut self, id: i32) {
         self.brokers[index(id)].fenced = false;
         let alive = self.alive();
-        self.change(scope, |change| change.ready(alive));
+        self.change(|change| change.ready(alive));
     }
 
     /// Registers a restarted broker.
@@ -157,17 +157,17 @@ impl Metadata {
             Ending::Crash => {
                 let alive = self.alive();
                 let others = |other| other != id && alive(other);
-                self.change(scope, |change| change.crashed(id, returning, others).ready(&alive));
+                self.change(|change| change.crashed(id, returning, others).ready(&alive));
             }
             Ending::Clean => {
                 if scope.fault == Some(Fault::CleanRestartClearsMark) && self.marks.is_crashed(id) {
                     self.marks = Marks::default();
                 }
-                self.report(id, RestartState::Complete, scope);
+                self.report(id, RestartState::Complete);
             }
             Ending::LostDisk => {
                 let marks = self.marks.clone();
-                self.report(id, RestartState::Unknown, scope);
+                self.report(id, RestartState::Unknown);
                 if scope.fault == Some(Fault::LostDiskCounts) {
                     self.marks = marks;
                 }
@@ -176,10 +176,10 @@ impl Metadata {
     }
 
     /// Handles what a restarted broker has found on its disk.
-    pub(super) fn report(&mut self, id: i32, returning: RestartState, scope: &Scope) {
+    pub(super) fn report(&mut self, id: i32, returning: RestartState) {
         let alive = self.alive();
         let others = |other| other != id && alive(other);
-        self.change(scope, |change| change.restarted(id, returning, others).ready(&alive));
+        self.change(|change| change.restarted(id, returning, others).ready(&alive));
     }
 
     /// Handles a leader's ISR proposal.
@@ -204,7 +204,7 @@ impl Metadata {
                 let isr: Vec<i32> = new.isr.iter().map(|(id, _)| *id).collect();
                 let before = self.partition_epoch;
                 let alive = self.alive();
-                self.change(scope, |change| change.in_sync(isr.clone(), &alive).ready(&alive));
+                self.change(|change| change.in_sync(isr.clone(), &alive).ready(&alive));
                 self.partition_epoch = before + 1;
                 if self.leader_epoch > proposal.leader_epoch {
                     return IsrResponse::Superseded;

@@ -344,12 +344,12 @@ impl Simulation {
                 self.scope.budget.fences -= 1;
                 let id = self.nodes[*node].id;
                 let scope = self.scope;
-                self.decide(|metadata| metadata.fence(id, &scope));
+                self.decide(|metadata| metadata.fence(id));
             }
             Event::Unfence { node } => {
                 let id = self.nodes[*node].id;
                 let scope = self.scope;
-                self.decide(|metadata| metadata.unfence(id, &scope));
+                self.decide(|metadata| metadata.unfence(id));
             }
         }
     }
@@ -460,7 +460,7 @@ impl Simulation {
             Message::Altered { to, proposal, response } => self.altered(index(*to), proposal, response.clone()),
             &Message::Confirm { from, broker_epoch, changed_in } => {
                 let scope = self.scope;
-                self.decide(|metadata| metadata.confirm(from, broker_epoch, changed_in, &scope));
+                self.decide(|metadata| metadata.confirm(from, broker_epoch, changed_in));
             }
         }
     }

@@ -127,7 +127,7 @@ impl Simulation {
         if let Some(missing) = missing {
             let certain = missing != MissingRecords::Suspected;
             let state = ShortReplica { topic_id: Uuid::ZERO, partition: 0, certain }.restart_state();
-            self.decide(|metadata| metadata.report(id, state, &scope));
+            self.decide(|metadata| metadata.report(id, state));
         }
         self.learn(at, self.metadata.last().map_or(0, |(version, _)| *version));
     }

@@ -173,7 +173,7 @@ impl Simulation {
             }
             Action::Reassign(ref target) => {
                 budget.moves -= 1;
-                self.decide(|metadata| metadata.reassign(target.as_deref(), &scope));
+                self.decide(|metadata| metadata.reassign(target.as_deref()));
             }
         }
     }
