@@ -108,6 +108,7 @@ pub struct Log {
     end: AtomicI64,
     durable: AtomicI64,
     reports: Mutex<BTreeSet<LossReport>>,
+    skips: Mutex<damage::skips::Skips>,
     hints: Hints,
     derived: Mutex<derived::Derived>,
 }
@@ -157,7 +158,7 @@ impl Log {
         let name = dir.file_name().and_then(|name| name.to_str()).unwrap_or_default().to_owned();
         let checkpointed = options.recovery_point;
         let mut permit = LoadPermit::new(&resources.large_load);
-        let recovery::open::Loaded { state, unsynced, loss, reports } =
+        let recovery::open::Loaded { state, unsynced, loss, reports, skips } =
             recovery::open::load(resources, &*checkpoints, &name, options, hints, now_ms, &mut permit)?;
         if checkpointed.is_some_and(|point| point > state.end) {
             // The old recovery point must not cover records that will be appended below it.
@@ -182,6 +183,7 @@ impl Log {
             is_damaged: AtomicBool::new(state.has_damage()),
             loss: Mutex::new(loss),
             reports: Mutex::new(reports),
+            skips: Mutex::new(skips),
             start: AtomicI64::new(state.start),
             saved_start: AtomicI64::new(state.start),
             end: AtomicI64::new(state.end),

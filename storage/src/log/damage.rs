@@ -15,6 +15,7 @@ pub(super) mod aside;
 mod inspect;
 mod overlap;
 pub(super) mod reports;
+pub(super) mod skips;
 pub(super) mod verify;
 
 use std::ops::Range;

@@ -20,6 +20,7 @@ use crate::io::block_on::block_on;
 use crate::io::{Disk, DiskFile, OpenMode, unless_exhausted};
 use crate::log::LogResources;
 use crate::log::anchors::{Anchors, is_anchor};
+use crate::log::damage::skips::{self, Skips};
 use crate::log::damage::{aside, reports};
 use crate::log::state::State;
 use crate::log::{Checkpoints, LossKind, LossReport, OpenOptions, damage, files, recovery};
@@ -54,6 +55,7 @@ struct Listing {
     has_loss: bool,
     /// It has a loss report, or a swap that may cause one.
     may_have_reports: bool,
+    skips: Skips,
 }
 
 /// Files that must be synced before the log is exposed.
@@ -109,9 +111,10 @@ impl Loader<'_> {
         let has_loss = entries.iter().any(|entry| entry.name == loss::FILE_NAME);
         let suffixes = [reports::SUFFIX, Suffix::Swap.as_str()];
         let may_have_reports = entries.iter().any(|entry| suffixes.iter().any(|suffix| entry.name.ends_with(suffix)));
+        let skips = entries.iter().filter_map(|entry| skips::parse(&entry.name)).collect();
         let files = entries.into_iter().filter(|entry| !entry.is_dir);
         let files = files.filter_map(|entry| Some((FileName::parse(&entry.name)?, entry.len))).collect();
-        Ok(Some(Listing { files, has_loss, may_have_reports }))
+        Ok(Some(Listing { files, has_loss, may_have_reports, skips }))
     }
 
     /// Creates the directory if it is missing, verifies or writes its topic ID, and returns its listing.
@@ -302,6 +305,7 @@ pub(in crate::log) struct Loaded {
     pub(in crate::log) unsynced: Unsynced,
     pub(in crate::log) loss: Option<Loss>,
     pub(in crate::log) reports: BTreeSet<LossReport>,
+    pub(in crate::log) skips: Skips,
 }
 
 /// Lists a log's files, after completing an interrupted restart. Such a restart changes the offsets in `options`.
@@ -334,6 +338,7 @@ pub(in crate::log) fn load(
     let names = list_after_restart(resources, checkpoints, name, &mut options, hints)?;
     let loader = Loader { resources, options: &options, now_ms };
     let may_have_reports = names.may_have_reports;
+    let mut skips = names.skips.clone();
     let (mut inventory, missing_from) = loader.survey(names, hints)?;
     let recovered = recovery::recover(&loader, &mut inventory, hints)?;
     let Recovered { mut sealed, writer, end, syncs, loss, .. } = recovered;
@@ -389,5 +394,6 @@ pub(in crate::log) fn load(
     state.epochs.truncate_start(first);
     let reports =
         if may_have_reports || loss.is_some() { reports::read(loader.disk(), loader.dir())? } else { BTreeSet::new() };
-    Ok(Loaded { state, unsynced: syncs.files, loss, reports })
+    skips::prune(loader.disk(), loader.dir(), &mut skips, state.start)?;
+    Ok(Loaded { state, unsynced: syncs.files, loss, reports, skips })
 }

@@ -129,6 +129,22 @@ fn a_hole_without_a_copy_outlasts_a_repair_until_it_is_skipped() {
 }
 
 #[test]
+fn a_stored_skip_outlasts_a_crash_until_its_offsets_are_deleted() {
+    let (disk, _) = written();
+    let (_dir, log) = open_log(&disk);
+    log.store_skips(&[9..10, 1..3]).unwrap();
+    let disk = disk.crash();
+    let (dir, log) = open_log(&disk);
+    assert_eq!(log.skips(), [1..3, 9..10]);
+    log.store_skips(&[12..13, 9..10]).unwrap();
+    log.advance_start_offset(4, END).unwrap();
+    dir.close_clean(1, 0).unwrap();
+    let disk = disk.restart();
+    assert_eq!(open_log(&disk).1.skips(), [9..10, 12..13]);
+    assert!(!disk.exists(&segment(0).with_file_name("1.3.skipped")).unwrap());
+}
+
+#[test]
 fn retention_does_not_pass_missing_records_that_may_be_newer() {
     let (disk, _) = written();
     disk.remove_file(&segment(4)).unwrap();

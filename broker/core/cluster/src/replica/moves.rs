@@ -342,6 +342,7 @@ impl Mover {
         if log.log_start_offset() > copy.log_start_offset() {
             copy.advance_start_offset(log.log_start_offset(), log.log_end_offset())?;
         }
+        copy.store_skips(&log.skips()).map_err(LogError::Io)?;
         // The promotion saves this state, except for what only memory holds.
         copy.inherit_state(log);
         let moves = source.moves(topic, partition).saturating_add(1);

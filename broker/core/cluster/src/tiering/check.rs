@@ -69,8 +69,8 @@ impl Tiering {
         if check == Check::Size {
             let keys = (topic_id, index, Uuid::ZERO)..(topic_id, index + 1, Uuid::ZERO);
             let mut known: Vec<_> = self.state.damaged.lock().range(keys).map(|(_, (entry, _))| *entry).collect();
-            // The store could not supply these offsets, and a restart forgets that an operator has given them up.
-            for skipped in task.partition.repair_status().skipped {
+            // The store could not supply these offsets, and only this replica may know that they are given up.
+            for skipped in task.partition.log().skips() {
                 if skipped.start >= task.partition.local_start_offset() {
                     known.extend(remote.segment_at(skipped.start).await?.filter(|entry| !known.contains(entry)));
                 }

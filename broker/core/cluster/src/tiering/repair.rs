@@ -70,7 +70,7 @@ async fn lacks_only_skipped(
     remote: &RemoteLog,
     entry: &RemoteEntry,
 ) -> Result<bool> {
-    let skipped = task.partition.repair_status().skipped;
+    let skipped = task.partition.log().skips();
     if !skipped.iter().any(|offsets| offsets.start < entry.end_offset && entry.base_offset < offsets.end) {
         return Ok(false);
     }

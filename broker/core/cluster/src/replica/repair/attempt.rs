@@ -184,6 +184,11 @@ impl Attempt<'_> {
                 }
             }
         }
+        // The object store's copy may be replaced without these records, also after a restart.
+        if self.partition.remote().is_some() {
+            let skipped = skipped.clone();
+            self.on_log(move |log, _| log.store_skips(&skipped)).await?;
+        }
         self.finish(repair).await?;
         if skipped.is_empty() {
             self.on_repaired(segment);

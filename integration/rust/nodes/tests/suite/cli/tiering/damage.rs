@@ -87,21 +87,37 @@ fn assert_offsets(cli: &Cli, expected: &[i64]) {
 }
 
 /// The local segment ends early, and the object has only its first and last block.
-#[test]
-fn only_a_record_that_is_corrupt_in_both_copies_is_given_up_and_local_retention_goes_on() {
-    let (mut node, cli, store) = start();
-    let object = upload_three_blocks(&node, &cli, &store);
+fn skip_second_block(node: &mut Node, cli: &Cli, store: &Path) {
+    let object = upload_three_blocks(node, cli, store);
     let local = std::fs::File::options().write(true).open(node.data().join(FIRST_SEGMENT)).unwrap();
-    while_stopped(&mut node, || {
+    while_stopped(node, || {
         corrupt_second_block(&object);
         local.set_len(RECORD_BYTES as u64 * 3 / 2).unwrap();
     });
     cli.shows("cluster verify t", "skip-lost t:0 --offsets 1-1");
     cli.ok("cluster skip-lost t:0 --offsets 1-1 --yes");
+}
+
+#[test]
+fn only_a_record_that_is_corrupt_in_both_copies_is_given_up_and_local_retention_goes_on() {
+    let (mut node, cli, store) = start();
+    skip_second_block(&mut node, &cli, &store);
     cli.ok("cluster config set remote.log.check.bytes.per.second=1000000000");
     wait_for(1, || metric(&node, "goatq_remote_repaired_objects_total"));
     assert!(node.log().contains("lacks records that an operator has given up"));
     while_stopped(&mut node, || ());
+    delete_local_copy(&node, &cli);
+    assert_offsets(&cli, &[0, 2, 3]);
+}
+
+#[test]
+fn local_retention_goes_on_after_a_crash_between_a_skip_and_the_replacement() {
+    let (mut node, cli, store) = start();
+    skip_second_block(&mut node, &cli, &store);
+    assert_eq!(metric(&node, "goatq_remote_repaired_objects_total"), 0);
+    node.kill().unwrap();
+    node.restart().unwrap();
+    cli.ok("cluster wait");
     delete_local_copy(&node, &cli);
     assert_offsets(&cli, &[0, 2, 3]);
 }
