@@ -12,6 +12,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytestring::ByteString;
+use goatq_metadata::decide::mirrors::CaughtUp;
 use goatq_metadata::image::ProducerIdRanges;
 use goatq_metadata::record::MirrorTopicRecord;
 use goatq_partition::{Partition, Writer};
@@ -390,8 +391,9 @@ impl Fetcher {
         let seen_at = Some(Instant::now());
         let mut all = self.link.progress.lock();
         let progress = all.entry(id).or_default();
-        let caught_up_ms = if new_end >= fetched.high_watermark { Some(sent.wall_ms) } else { progress.caught_up_ms };
-        *progress = Progress { leader_epoch, state, message: None, source_epoch, source_end, seen_at, caught_up_ms };
+        let seen = CaughtUp { time_ms: sent.wall_ms, end_offset: fetched.high_watermark };
+        let caught_up = if new_end >= seen.end_offset { Some(seen) } else { progress.caught_up };
+        *progress = Progress { leader_epoch, state, message: None, source_epoch, source_end, seen_at, caught_up };
         Ok(())
     }
 

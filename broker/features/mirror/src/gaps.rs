@@ -6,13 +6,14 @@
 //!
 //! Compaction removes a tombstone `delete.retention.ms` after it has removed the key's values, at the earliest. A
 //! mirror that stays behind for longer may have copied a value and never see its tombstone. Such a gap is never
-//! consumed.
+//! consumed. A leader stores from time to time that it is caught up, so that its successor knows how long the copy of
+//! a quiet partition has been behind.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 
 use futures_util::future::BoxFuture;
-use goatq_metadata::decide::mirrors::{GapChange, Gaps, MirrorChange};
+use goatq_metadata::decide::mirrors::{CaughtUp, GapChange, Gaps, MirrorChange};
 use goatq_metadata::image::MetadataImage;
 use goatq_protocol::record::Batch;
 use goatq_protocol::{PartitionId, Uuid};
@@ -23,6 +24,8 @@ use super::link::{Link, pattern};
 use super::{Mirrors, SYNC_INTERVAL};
 
 const PARTITIONS_PER_REQUEST: usize = 1_000;
+/// How often a leader stores that it is caught up, within `delete.retention.ms`. By default that is once an hour.
+const STORES_PER_RETENTION: i64 = 24;
 
 /// Says what a partition lacks.
 pub(crate) fn missing(report: &PartitionReport) -> String {
@@ -54,6 +57,23 @@ pub(crate) fn compacted(batches: &[Batch], from: i64) -> Option<Range<i64>> {
     found
 }
 
+/// Returns for how long the source may have been compacting the records from `offset` on. `own_ms` is the time until
+/// which the leader itself knows that the copy was not behind.
+pub(crate) fn behind_for_ms(known: &Gaps, own_ms: Option<i64>, offset: i64, now_ms: i64) -> i64 {
+    // The log may have lost records since, and the clock may have been ahead.
+    let stored = known.caught_up().filter(|it| it.end_offset <= offset && it.time_ms <= now_ms);
+    let since_ms = own_ms.max(known.began_ms()).max(stored.map(|it| it.time_ms));
+    now_ms.saturating_sub(since_ms.unwrap_or(0))
+}
+
+/// Returns whether to replace the `stored` time. All partitions with one retention are due together, and so share a
+/// write.
+fn is_due(stored: Option<CaughtUp>, latest: CaughtUp, retention_ms: i64) -> bool {
+    let interval_ms = (retention_ms / STORES_PER_RETENTION).max(SYNC_INTERVAL.as_millis() as i64);
+    // With a shorter retention, the stored time would be too old to help.
+    interval_ms < retention_ms && stored.is_none_or(|it| it.time_ms / interval_ms != latest.time_ms / interval_ms)
+}
+
 fn id(report: &PartitionReport) -> PartitionId {
     (report.topic_id, report.status.partition)
 }
@@ -69,11 +89,12 @@ impl Link {
     }
 }
 
-/// Records gaps and removes the consumed ones, until the task is aborted.
+/// Records gaps and progress, and removes the consumed gaps, until the task is aborted.
 pub(crate) async fn run(mirrors: &Mirrors, link: &Link) {
     loop {
         let result = async {
             mirrors.record_gaps(link).await?;
+            mirrors.record_progress(link).await?;
             mirrors.remove_consumed_gaps(link).await
         };
         let result = result.await;
@@ -97,6 +118,25 @@ impl Mirrors {
             .await?;
         link.unrecorded_gaps.lock().retain(|id, gaps| all.get(id) != Some(gaps));
         Ok(())
+    }
+
+    /// Stores when the compacted partitions that this broker leads were last caught up, as far as that is due.
+    async fn record_progress(&self, link: &Link) -> Result<(), MirrorError> {
+        let image = self.applied.image();
+        let all: Vec<_> = link.progress.lock().iter().filter_map(|(id, it)| Some((*id, it.caught_up?))).collect();
+        let mut changes = Vec::new();
+        for ((topic_id, index), latest) in all {
+            let Some(partition) = self.partitions.get_by_id(topic_id, index) else { continue };
+            let config = partition.config();
+            if !config.compact || !image.topics.mirrors().is_read_only(topic_id) {
+                continue;
+            }
+            let stored = Gaps::recorded(&image, link.mirror.id, topic_id, index).and_then(|gaps| gaps.caught_up());
+            if is_due(stored, latest, config.log.delete_retention_ms) {
+                changes.push((topic_id, index, GapChange::Add(latest.into())));
+            }
+        }
+        self.change_gaps(link, changes).await
     }
 
     async fn change_gaps(&self, link: &Link, changes: Vec<(Uuid, i32, GapChange)>) -> Result<(), MirrorError> {
@@ -167,5 +207,46 @@ impl Mirrors {
             self.remove_gaps(&link, &accepted).await?;
             Ok(accepted.into_iter().map(missing).collect())
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HOUR_MS: i64 = 3_600_000;
+
+    fn at(time_ms: i64) -> CaughtUp {
+        CaughtUp { time_ms, end_offset: 10 }
+    }
+
+    #[test]
+    fn a_stored_time_covers_only_the_records_that_followed_it() {
+        for (case, stored_ms, own_ms, offset, expected) in [
+            ("a restart", 900, Some(100), 10, 100),
+            ("a long outage", 200, Some(100), 10, 800),
+            ("the leader has caught up since", 900, Some(990), 10, 10),
+            ("the log has lost records", 900, Some(100), 9, 900),
+            ("the clock was ahead", 1_001, Some(100), 10, 900),
+        ] {
+            assert_eq!(behind_for_ms(&at(stored_ms).into(), own_ms, offset, 1_000), expected, "{case}");
+        }
+    }
+
+    #[test]
+    fn progress_is_stored_hourly_by_default() {
+        let writes_per_day = |retention_ms| {
+            let mut stored = None;
+            let mut writes = 0;
+            for latest in (0..24 * HOUR_MS).step_by(1_000).map(at) {
+                if is_due(stored, latest, retention_ms) {
+                    stored = Some(latest);
+                    writes += 1;
+                }
+            }
+            writes
+        };
+        assert_eq!([24 * HOUR_MS, i64::MAX, 60_000, 5_000, 0].map(writes_per_day), [24, 1, 17_280, 0, 0]);
+        assert!(is_due(Some(at(9 * HOUR_MS)), at(0), 24 * HOUR_MS), "the clock was ahead");
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
 use goatq_config::internal_topic::InternalTopic;
-use goatq_metadata::decide::mirrors::{Gaps, MirrorChange};
+use goatq_metadata::decide::mirrors::{CaughtUp, Gaps, MirrorChange};
 use goatq_metadata::image::MetadataImage;
 use goatq_metadata::record::{MirrorRecord, MirrorTopicRecord, StoppedPartition};
 use goatq_protocol::{PartitionId, Uuid};
@@ -52,8 +52,8 @@ pub(crate) struct Progress {
     pub(crate) source_end: Option<i64>,
     /// When the source reported `source_end`.
     pub(crate) seen_at: Option<Instant>,
-    /// The wall-clock time at which the copy last had all of the source's records.
-    pub(crate) caught_up_ms: Option<i64>,
+    /// When the copy last had all of the source's records.
+    pub(crate) caught_up: Option<CaughtUp>,
 }
 
 /// The state of one mirror on this broker.

@@ -24,7 +24,7 @@ use crate::record::{
     StoppedPartition,
 };
 pub use acls::{copied_acls, is_shared_acl, literal_acls, promoted_topics};
-pub use gaps::{GapChange, Gaps};
+pub use gaps::{CaughtUp, GapChange, Gaps};
 pub use settings::{SettingChange, copied_settings};
 
 /// Most mirrors in a cluster.

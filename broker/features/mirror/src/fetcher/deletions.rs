@@ -69,10 +69,11 @@ impl Fetcher {
         let has_keys = config.compact && end > source_start;
         let Some(range) = has_keys.then(|| gaps::compacted(batches, end)).flatten() else { return };
         let known = self.link.gaps(&self.mirrors.applied.image(), id).unwrap_or_default();
-        let caught_up_ms = self.link.progress.lock().get(&id).and_then(|progress| progress.caught_up_ms);
+        let caught_up = self.link.progress.lock().get(&id).and_then(|progress| progress.caught_up);
         // Without a time of its own, a new leader knows that the copy was behind no earlier than its last batch.
-        let behind_since_ms = caught_up_ms.or(followed.last_timestamp).max(known.began_ms()).unwrap_or(0);
-        if self.mirrors.clock.wall_ms().saturating_sub(behind_since_ms) < config.log.delete_retention_ms {
+        let own_ms = caught_up.map(|it| it.time_ms).or(followed.last_timestamp);
+        let now_ms = self.mirrors.clock.wall_ms();
+        if gaps::behind_for_ms(&known, own_ms, range.start, now_ms) < config.log.delete_retention_ms {
             return;
         }
         self.link.unrecorded_gaps.lock().entry(id).or_default().add_compacted(range.clone());

@@ -16,6 +16,15 @@ const MAX_RANGES: usize = 8;
 /// Stands for an entry that cannot be read. As a compacted range, it stays until an operator accepts it.
 const UNKNOWN: Range<i64> = 0..i64::MAX;
 
+/// A time at which a copy had all of the source's records. The source has compacted no later record before that time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CaughtUp {
+    /// By the wall clock of the copy's leader.
+    pub time_ms: i64,
+    /// The source's high watermark at that time.
+    pub end_offset: i64,
+}
+
 /// The gaps of one partition. A range does not include its end.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -26,6 +35,9 @@ pub struct Gaps {
     compacted: Option<Range<i64>>,
     /// When the copy of a compacted partition began.
     began_ms: Option<i64>,
+    /// When that copy was last known to be caught up. Release 0.8 ignores the field, and drops it with its next change.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    caught_up: Option<CaughtUp>,
 }
 
 impl Gaps {
@@ -55,6 +67,11 @@ impl Gaps {
         self.began_ms = Some(self.began_ms.map_or(time_ms, |earlier| earlier.min(time_ms)));
     }
 
+    /// Returns when the copy of a compacted partition was last known to be caught up.
+    pub fn caught_up(&self) -> Option<CaughtUp> {
+        self.caught_up
+    }
+
     /// Adds offsets among which tombstones may be missing.
     pub fn add_compacted(&mut self, range: Range<i64>) {
         let known = self.compacted.get_or_insert(range.clone());
@@ -80,17 +97,24 @@ impl Gaps {
         }
     }
 
-    /// Adds the ranges of `other`.
+    /// Adds the ranges of `other`. Its [`CaughtUp`] replaces this one, whose leader's clock may have been ahead.
     pub fn merge(&mut self, other: &Self) {
         other.deleted.iter().for_each(|range| self.add(range.clone()));
         other.compacted.iter().for_each(|range| self.add_compacted(range.clone()));
         other.began_ms.into_iter().for_each(|time_ms| self.begin(time_ms));
+        self.caught_up = other.caught_up.or(self.caught_up);
     }
 
     /// Removes the ranges that end at or before `offset`.
     pub fn remove_up_to(&mut self, offset: i64) {
         self.deleted.retain(|range| range.end > offset);
         self.compacted.take_if(|range| range.end <= offset);
+    }
+}
+
+impl From<CaughtUp> for Gaps {
+    fn from(caught_up: CaughtUp) -> Self {
+        Self { caught_up: Some(caught_up), ..Self::default() }
     }
 }
 

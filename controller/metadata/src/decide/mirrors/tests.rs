@@ -152,6 +152,11 @@ fn gaps_stay_bounded_and_go_with_their_topics() {
     assert_eq!(shown(&cluster), "deleted offset(s) 0 to 10, 20, 30, 40, 50, 60, 70, 80 to 84");
     cluster.change(MirrorChange::Gaps(vec![(a, 0, GapChange::RemoveUpTo(84))])).unwrap();
     assert_eq!(shown(&cluster), "deleted offset(s) 80 to 84");
+    let caught_up = CaughtUp { time_ms: 1, end_offset: 90 };
+    cluster.change(MirrorChange::Gaps(vec![(a, 0, GapChange::Add(caught_up.into()))])).unwrap();
+    cluster.change(add(a, 95..96)).unwrap();
+    assert_eq!(shown(&cluster), "deleted offset(s) 80 to 84, 95");
+    assert_eq!(Gaps::recorded(&cluster.image, mirror_id, a, 0).unwrap().caught_up(), Some(caught_up));
     cluster.change(add(b, 0..1)).unwrap();
     cluster.run(DeleteTopics { topics: vec![TopicReference::name("b")] });
     cluster.change(MirrorChange::Promote { topics: vec![(a, vec![0])], whole: false }).unwrap();

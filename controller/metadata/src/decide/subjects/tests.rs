@@ -31,6 +31,7 @@ fn stored_strings_stay_as_released() {
         r#""operation":"Read","allows":true}"#
     );
     let gaps = r#"{"deleted":[{"start":2,"end":6}],"compacted":{"start":0,"end":9},"began_ms":1}"#;
+    let progress = r#"{"deleted":[],"compacted":null,"began_ms":1,"caught_up":{"time_ms":2,"end_offset":3}}"#;
     let origin = concat!(
         r#"{"mirror_id":"$ID","name":"t","source_topic_id":"$ID","promoted_ms":1,"is_forced":false,"#,
         r#""forks":[{"epoch":2,"copied":3}]}"#
@@ -64,6 +65,7 @@ fn stored_strings_stay_as_released() {
         pin(TIERED_STORE, ["tiered-store", "disk.1", "{}"]),
         pin(UNDELETE_GRACE, ["undelete-grace", "$ID", "1700000000000"]),
     ];
+    pin(MIRROR_GAPS.of_mirror(id), ["mirror-gaps/$ID", "$ID/3", progress]);
     assert!(pinned.iter().map(|(name, ..)| *name).eq(ALL.iter().map(|row| row.name)), "pin every subject");
     for (name, is_secret) in pinned {
         assert_eq!(is_secret, ["access-key", "sqs-receipt-key"].contains(&name), "{name}");

@@ -115,3 +115,33 @@ fn a_tombstone_that_compaction_removed_during_an_outage_is_reported() {
     succeeds(&node, "topic delete short");
     succeeds(&node, "mirror promote m");
 }
+
+/// The topics have been quiet since 1970, which only the stored progress tells from an outage.
+#[test]
+fn a_restart_reports_tombstones_only_if_the_stored_progress_is_too_old() {
+    let topics = ["long", "short"];
+    let source = start(&[KEEP, "log.cleaner.backoff.ms=50"], &topics);
+    let mut node = start(&[], &[]);
+    topics.iter().for_each(|topic| assert_eq!(write(&source, topic, "copied"), Ok(0)));
+    succeeds(&node, &create(&source));
+    topics.iter().for_each(|topic| drop(wait_for(&node, topic, "mirroring", 1)));
+    succeeds(&source, "topic alter long short -c cleanup.policy=compact -c min.cleanable.dirty.ratio=0");
+    let is_stored = |index: usize| status(&node)["partitions"][index]["gaps"]["caught_up"]["end_offset"] == 1;
+    wait_until("the progress is stored", || Ok((is_stored(0) && is_stored(1)).then_some(()))).unwrap();
+    succeeds(&source, "topic alter short -c delete.retention.ms=1");
+    let has_retention = || succeeds(&node, "topic describe short").contains("delete.retention.ms");
+    wait_until("the retention is copied", || Ok(has_retention().then_some(()))).unwrap();
+    while_stopped(&mut node, || {
+        for topic in topics {
+            succeeds(&source, &format!("topic alter {topic} -c segment.ms=1"));
+            for record in ["twice --value old", "twice --value new", "last --value new"] {
+                succeeds(&source, &format!("topic produce {topic} --key {record}"));
+            }
+            let is_compacted = || !succeeds(&source, &format!("topic consume {topic} -o start -e")).contains("old");
+            wait_until("the source compacts", || Ok(is_compacted().then_some(()))).unwrap();
+        }
+    });
+    topics.iter().for_each(|topic| drop(wait_for(&node, topic, "mirroring", 4)));
+    fails(&node, "mirror promote m", "short-0: the source may have removed tombstones at offset(s) 1 before");
+    succeeds(&node, "mirror promote m --topics long");
+}
