@@ -12,7 +12,7 @@ from threading import Event
 from typing import Any
 
 import pytest
-from confluent_kafka import OFFSET_BEGINNING, Consumer, Producer, TopicPartition
+from confluent_kafka import OFFSET_BEGINNING, Consumer, Producer, ShareConsumer, TopicPartition
 
 from launcher import TIMEOUT_S, Cluster, KafkaNode, environment, goatq_binary, until
 
@@ -26,6 +26,7 @@ SHARED = {
     "log.cleaner.min.cleanable.ratio": 0,
     "offsets.topic.num.partitions": 1,
     "transaction.state.log.num.partitions": 1,
+    "share.coordinator.state.topic.num.partitions": 1,
 }
 KAFKA = SHARED | {
     "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
@@ -101,6 +102,21 @@ def first_offset(cluster: Cluster, topic: str) -> int:
         message = consumer.poll(TIMEOUT_S)
         assert message is not None and message.error() is None
         return message.offset() or 0
+
+
+def accept(cluster: Cluster, group: str, topic: str, count: int) -> list[int | None]:
+    """Accepts at least `count` records as a share consumer, and returns their offsets."""
+    offsets: list[int | None] = []
+    with ShareConsumer({"bootstrap.servers": cluster.bootstrap, "group.id": group}) as consumer:
+        consumer.subscribe([topic])
+
+        def has_all() -> bool:
+            offsets.extend(record.offset() for record in consumer.poll(0.2) if not record.error())
+            return len(offsets) >= count
+
+        until("the share group gets its records", has_all)
+        consumer.commit_sync()
+    return offsets
 
 
 @pytest.fixture(scope="module")
@@ -204,6 +220,21 @@ def test_missing_topics_and_partitions_differ_without_the_kind_topics(move: Move
     report = move.compare("--ignore=topics", "--exclude-topics=gone-full,gone-grown")
     assert report["differences"] == []
     assert report["skipped"]["topics that the options leave out"] == ["gone-full", "gone-grown"]
+
+
+def test_a_share_group_keeps_its_backlog_and_its_start_offset_is_compared(move: Move) -> None:
+    move.create("shared")
+    move.write("shared", range(10))
+    move.kafka.goatq("cluster", "config", "set", "--group=billing", "share.auto.offset.reset=earliest")
+    assert accept(move.kafka, "billing", "shared", 10) == [*range(10)]
+    move.write("shared", range(5))
+    move.mirror("shared")
+    report = move.compare()
+    assert (report["differences"], report["compared"]["offsets"]) == ([], 1)
+    move.promote()
+    assert move.differences() == {}
+    assert accept(move.copy, "billing", "shared", 5) == [*range(10, 15)]
+    assert move.differences() == {"share group billing in shared-0": "10"}
 
 
 def test_a_topic_that_kafka_hides_differs_unless_it_is_left_out(move: Move) -> None:

@@ -8,12 +8,11 @@ use goatq_config::internal_topic::InternalTopic;
 use goatq_config::layers::Source;
 use goatq_config::{LiveConfig, schemas};
 use goatq_metadata::decide::mirrors::{CreateMirror, literal_acls};
-use goatq_metadata::image::{Acl, ConfigKind, ConfigResource, PatternType, ResourceType};
+use goatq_metadata::image::{Acl, ConfigKind, PatternType, ResourceType};
 use goatq_metadata::record::MirrorRecord;
 use goatq_metadata::topic_name;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::describe_configs::DescribeConfigsResourceResult;
-use goatq_protocol::message::list_groups::ListedGroup;
 use goatq_protocol::message::{DescribeClientQuotasRequest, DescribeUserScramCredentialsRequest};
 use goatq_rpc::inventory::{Carried, StateKind};
 use goatq_rpc::mirror::{COPY_PROPERTY, MirrorError, PIN_PROPERTY, Survey};
@@ -22,7 +21,7 @@ use goatq_security::providers::PROVIDERS_KEY;
 use super::access::AccessChange;
 use super::defaults::{Pin, Requester, accepts_pins};
 use super::link::{Link, pattern, shortened};
-use super::offsets::{is_share_group, list_groups};
+use super::offsets::list_groups;
 use super::source::{SourceMetadata, check};
 use super::topics::TopicPlan;
 use super::{Mirrors, reverse, safety, security, standby, unsupported};
@@ -195,16 +194,6 @@ impl Mirrors {
         let remedy = "the copies use local disks until you run `goatq topic alter TOPIC -c remote.storage.enable=true`";
         notes.extend(note("tiered storage", &plan.tiered, remedy));
         let groups = list_groups(link, source, &mut notes).await;
-        let queues = self.survey_queues(link, source).await.wanted;
-        let is_left =
-            |it: &ListedGroup| is_share_group(it) && !queues.contains_key(&ConfigResource::group(&*it.group_id));
-        let (shares, groups): (Vec<_>, Vec<_>) = groups.into_iter().map(|(_, group)| group).partition(is_left);
-        let shares: Vec<_> = shares.into_iter().map(|group| group.group_id).collect();
-        notes.extend(note(
-            "share groups",
-            &shares,
-            "after the promotion, start each with `goatq queue create NAME --from POSITION`",
-        ));
         let image = self.applied.image();
         let mut factors: Vec<(&str, usize)> = Vec::new();
         for (topic, _) in &plan.create {
@@ -219,7 +208,7 @@ impl Mirrors {
             source_cluster_id: source.cluster_id.clone(),
             differences,
             topics: plan.create.into_iter().map(|(topic, _)| (topic.name, topic.partitions)).collect(),
-            groups: groups.into_iter().map(|group| group.group_id).collect(),
+            groups: groups.into_iter().map(|(_, group)| group.group_id).collect(),
             not_copied: notes,
             ..Survey::default()
         };
@@ -240,7 +229,8 @@ impl Mirrors {
         }
         self.add_acls(&mut survey, link, source).await;
         self.add_settings(&mut survey, link, source).await?;
-        let may_exist = |kind| configs.as_ref().map_or(true, |configs| may_have(kind, configs, !queues.is_empty()));
+        let has_queues = !self.survey_queues(link, source).await.wanted.is_empty();
+        let may_exist = |kind| configs.as_ref().map_or(true, |configs| may_have(kind, configs, has_queues));
         let carried = |kind: StateKind| if may_exist(kind) { kind.in_mirror() } else { Carried::Yes };
         survey.not_copied.extend(StateKind::left_behind(carried));
         survey.warnings = shortened(survey.warnings);

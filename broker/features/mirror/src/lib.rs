@@ -7,7 +7,7 @@
 //! 2. Batches carry this cluster's leader epochs, and an epoch starts where its leader's log ended.
 //! 3. Only the mirror appends before promotion, and it never appends afterwards: promotion starts a new leader epoch.
 //! 4. No local producer has the id of a mirrored one ([`goatq_metadata::image::ProducerIdRanges`]).
-//! 5. A copied group offset is not above the partition's high watermark.
+//! 5. A copied group offset or start offset is not above the partition's high watermark.
 //! 6. Every leader of a promoted partition aborts the source's open transactions.
 //! 7. A leader records the offsets that the source deleted too early before its log passes them.
 //! 8. A mirror does not change who has access to a promoted topic, and audits every change of access.
@@ -44,6 +44,7 @@ mod reverse;
 pub mod safety;
 mod schemas;
 pub(crate) mod security;
+mod share_groups;
 mod source;
 mod spread;
 pub mod standby;

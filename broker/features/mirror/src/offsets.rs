@@ -1,4 +1,4 @@
-//! Copies the committed offsets of the groups that this broker coordinates.
+//! Copies the offsets of the groups that this broker coordinates.
 
 use std::collections::BTreeMap;
 
@@ -20,6 +20,7 @@ use goatq_runtime::resources::Holder;
 use goatq_text::host_port::HostPort;
 
 use super::link::Link;
+use super::share_groups::read_starts;
 use super::source::{SourceMetadata, check};
 use super::status::end_offsets;
 use super::{Mirrors, queues};
@@ -114,10 +115,7 @@ impl Mirrors {
         }
         copied.shards = self.group_shards();
         let queues = queues::copied(&self.applied.image(), link.mirror.id);
-        groups.retain(|(_, group)| {
-            (!is_share_group(group) || queues.contains(&*group.group_id))
-                && copied.shards.contains(&self.groups.partition_of(&group.group_id))
-        });
+        groups.retain(|(_, group)| copied.shards.contains(&self.groups.partition_of(&group.group_id)));
         if groups.is_empty() {
             return Ok(copied);
         }
@@ -138,10 +136,18 @@ impl Mirrors {
         }
         for (address, group) in groups {
             let _copying = link.copying_offsets.lock().await;
-            let (is_read, written) = if is_share_group(&group) {
+            let (is_read, written) = if is_share_group(&group) && queues.contains(&*group.group_id) {
                 let topics = GroupQueue::of(&self.applied.image(), &group.group_id).topics;
                 let written = Box::pin(self.copy_queue(link, (&address, &group.group_id), &ends)).await;
                 (topics.iter().any(|topic| ends.contains_key(topic.as_str())), written)
+            } else if is_share_group(&group) {
+                match read_starts(link, &address, &group.group_id, Some(&ends)).await {
+                    Ok(starts) => {
+                        let copy = self.copy_start_offsets(link, (&address, &group.group_id), &starts, &ends);
+                        (!starts.is_empty(), Box::pin(copy).await)
+                    }
+                    Err(error) => (false, Err(error)),
+                }
             } else {
                 let group_id = group.group_id.clone();
                 let request = OffsetFetchRequest { group_id, topics: None, require_stable, groups: Vec::new() };

@@ -20,7 +20,6 @@ use goatq_runtime::re2::Pattern;
 use tokio::time::{sleep, timeout};
 
 use super::link::{Link, locate, pattern, shortened};
-use super::offsets::{is_share_group, list_groups};
 use super::restore::{is_restore, unfinished};
 use super::schemas::id_floor;
 use super::source::{SourceMetadata, check};
@@ -232,15 +231,6 @@ impl Attempt<'_> {
                 .iter()
                 .map(|group| format!("group {group} has members on the source; their later commits are not copied")),
         );
-        let mut groups = list_groups(self.link, &source, &mut self.warnings).await;
-        let queues = queues::copied(&self.mirrors.applied.image(), self.link.mirror.id);
-        groups.retain(|(_, group)| !queues.contains(&*group.group_id));
-        self.warnings.extend(groups.iter().filter(|(_, group)| is_share_group(group)).map(|(_, group)| {
-            format!(
-                "share group {}: its position is not copied; start it with `goatq queue create NAME --from POSITION`",
-                group.group_id
-            )
-        }));
         self.check_gaps(accept_gaps).await?;
         self.compare_logs(&source).await
     }

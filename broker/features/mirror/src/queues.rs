@@ -10,8 +10,6 @@ use goatq_config::queue::{GroupQueue, TopicQueue, registry};
 use goatq_coordinator::share::state::ShareKey;
 use goatq_metadata::decide::mirrors::copied_settings;
 use goatq_metadata::image::{ConfigKind, ConfigResource, MetadataImage, TopicImage};
-use goatq_protocol::message::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
-use goatq_protocol::message::describe_share_group_offsets::{DescribeShareGroupOffsetsRequest, ShareOffsetsGroup};
 use goatq_protocol::{ErrorCode, Uuid};
 use goatq_rpc::mirror::{EndOffsets, MirrorError};
 use goatq_rpc::queue_backlog::{EXPORT, QueueBacklogRequest, QueueSnapshot, VERSION};
@@ -20,10 +18,8 @@ use goatq_text::host_port::HostPort;
 use super::Mirrors;
 use super::link::Link;
 use super::offsets::{is_share_group, list_groups};
+use super::share_groups::{GroupConfigs, Starts, read_configs, read_starts};
 use super::source::{SourceMetadata, check};
-
-/// The `config_source` of a value that is set on the group.
-const GROUP_OVERRIDE: i8 = 8;
 
 type Values = BTreeMap<String, String>;
 
@@ -33,7 +29,7 @@ struct SourceGroup {
     /// Whether the source is a goatQ release that knows QueueBacklog.
     exports: bool,
     /// By topic and partition. A partition that has not started has none.
-    starts: BTreeMap<ByteString, BTreeMap<i32, i64>>,
+    starts: Starts,
 }
 
 /// The source's queues.
@@ -43,8 +39,6 @@ pub(crate) struct SourceQueues {
     pub(crate) wanted: BTreeMap<ConfigResource, Values>,
     /// Whether the source has no other queues to copy.
     pub(crate) is_complete: bool,
-    /// The share groups that are no queues.
-    pub(crate) plain: Vec<ByteString>,
     /// Why others are not copied.
     pub(crate) notes: Vec<String>,
 }
@@ -68,28 +62,10 @@ pub(crate) fn stranded(image: &MetadataImage, mirror_id: Uuid, promoted: &BTreeS
 }
 
 async fn read_group(link: &Link, coordinator: &HostPort, name: &ByteString) -> Result<SourceGroup, MirrorError> {
-    let resource_type = ConfigKind::Group.id();
-    let resource_name = name.clone();
-    let resources = vec![DescribeConfigsResource { resource_type, resource_name, configuration_keys: None }];
-    let described =
-        link.source.send(coordinator, &DescribeConfigsRequest { resources, ..Default::default() }, 4).await?;
-    let mut group = SourceGroup { configs: Values::new(), exports: false, starts: BTreeMap::new() };
-    for result in described.results {
-        check(result.error_code, "its configs")?;
-        group.exports |= result.configs.iter().any(|config| config.name == registry::TOPICS);
-        let own = result.configs.into_iter().filter(|config| config.config_source == GROUP_OVERRIDE);
-        group.configs.extend(own.filter_map(|config| Some((config.name.to_string(), config.value?.to_string()))));
-    }
-    let groups = vec![ShareOffsetsGroup { group_id: name.clone(), topics: None }];
-    for offsets in link.source.send(coordinator, &DescribeShareGroupOffsetsRequest { groups }, 0).await?.groups {
-        check(offsets.error_code, "its offsets")?;
-        for topic in offsets.topics {
-            topic.partitions.iter().try_for_each(|partition| check(partition.error_code, &topic.topic_name))?;
-            let started = topic.partitions.iter().filter(|partition| partition.start_offset >= 0);
-            group.starts.insert(topic.topic_name, started.map(|it| (it.partition_index, it.start_offset)).collect());
-        }
-    }
-    Ok(group)
+    let GroupConfigs { own, exports } = read_configs(link, coordinator, name).await?;
+    let mut starts = read_starts(link, coordinator, name, None).await?;
+    starts.values_mut().for_each(|partitions| partitions.retain(|_, start| *start >= 0));
+    Ok(SourceGroup { configs: own, exports, starts })
 }
 
 impl SourceGroup {
@@ -140,14 +116,11 @@ impl Mirrors {
                 Ok(group) => group.into_queue(&image),
                 Err(error) => {
                     found.is_complete = false;
-                    found.notes.push(format!("share group {name:.200} does not follow the source: {error}"));
+                    found.notes.push(format!("cannot tell whether share group {name:.200} is a queue: {error}"));
                     continue;
                 }
             };
-            let Some(configs) = configs else {
-                found.plain.push(group.group_id.clone());
-                continue;
-            };
+            let Some(configs) = configs else { continue };
             let settings = GroupQueue::build(&configs);
             if !settings.topics.iter().any(|topic| link.selects(topic)) {
                 continue;

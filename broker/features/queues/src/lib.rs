@@ -8,6 +8,7 @@
 //! - [`scheduler`] and [`queue`]: what takes the place of `partition` and `loaded` for a group or topic with queue
 //!   settings. [`load`] chooses between the two.
 //! - [`setup`], `retention` and `snapshots`: what starts a queue, keeps its jobs, and copies its state.
+//! - `start_offsets`: how a plain share group follows a mirror's source.
 //!
 //! The other parts of queues:
 //!
@@ -32,6 +33,7 @@ pub mod scheduler;
 pub mod session;
 pub mod setup;
 mod snapshots;
+mod start_offsets;
 pub(crate) mod stats;
 mod survey;
 #[cfg(test)]
@@ -68,6 +70,7 @@ use queue::Queue;
 use scheduler::Holder;
 use session::{FIRST, SessionError, Sessions, ShareSessionRequest};
 use setup::QueueSetup;
+pub use start_offsets::SourceStart;
 
 /// The dependencies of [`Shares`].
 pub struct SharesParts {

@@ -11,6 +11,7 @@ use futures_util::{StreamExt, stream};
 use goatq_cluster::auto_create::AutoCreate;
 use goatq_config::internal_topic::InternalTopic;
 use goatq_config::queue::{GroupQueue, TopicQueue, registry};
+use goatq_coordinator::group::consumer::Partitions;
 use goatq_coordinator::group::error::GroupError;
 use goatq_coordinator::group::share::request::{ShareGroupDescription, ShareGroupRequest, ShareGroupResponse};
 use goatq_coordinator::share::state::{ADDED_PARTITION_EPOCH, ShareKey, UNINITIALIZED_START_OFFSET};
@@ -21,7 +22,7 @@ use super::Shares;
 use goatq_coordinator_host::group::GroupCoordinator;
 use goatq_coordinator_host::placement::Coordinator;
 
-const CONCURRENT_PARTITIONS: usize = 16;
+pub(crate) const CONCURRENT_PARTITIONS: usize = 16;
 /// A queue that is being deleted has no topic for a moment.
 const DELETION_TIME: Duration = Duration::from_secs(2);
 
@@ -94,16 +95,30 @@ impl Shares {
         }
         // As for a member's heartbeat, an added partition starts at offset 0. Existing state stays either way.
         let (epoch, start) = known.map_or((epoch, UNINITIALIZED_START_OFFSET), |_| (ADDED_PARTITION_EPOCH, 0));
-        let keys =
-            missing.clone().into_iter().map(|partition| ShareKey { group: group.clone(), topic: topic.id, partition });
-        let started = stream::iter(keys).map(|key| self.coordinator.initialize(key, epoch, start));
+        let key = |partition| ShareKey { group: group.clone(), topic: topic.id, partition };
+        let starts = missing.into_iter().map(|partition| (key(partition), start)).collect();
+        self.initialize(group, epoch, starts).await.map(|()| !members.is_empty())
+    }
+
+    /// Initializes share partitions at their start offsets, and then records them in their group.
+    pub(crate) async fn initialize(
+        &self,
+        group: &ByteString,
+        epoch: i32,
+        starts: Vec<(ShareKey, i64)>,
+    ) -> Result<(), GroupError> {
+        let mut partitions = Partitions::new();
+        for (key, _) in &starts {
+            partitions.entry(key.topic).or_default().insert(key.partition);
+        }
+        let started = stream::iter(starts).map(|(key, start)| self.coordinator.initialize(key, epoch, start));
         let started: Vec<_> = started.buffer_unordered(CONCURRENT_PARTITIONS).collect().await;
         if started.iter().any(Result::is_err) {
             return Err(GroupError::NotAvailable);
         }
-        let request =
-            ShareGroupRequest::Initialized { group: group.clone(), partitions: [(topic.id, missing)].into(), image };
-        self.setup.groups.share(group, request).await.map(|_| !members.is_empty())
+        let image = self.images.borrow().clone();
+        let request = ShareGroupRequest::Initialized { group: group.clone(), partitions, image };
+        self.setup.groups.share(group, request).await.map(drop)
     }
 
     pub(crate) async fn describe_or_create(&self, group: &ByteString) -> Result<ShareGroupDescription, GroupError> {

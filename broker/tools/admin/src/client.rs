@@ -297,6 +297,8 @@ fn portable_version(key: ApiKey) -> i16 {
         ApiKey::ListOffsets => 4,
         ApiKey::ListGroups | ApiKey::DescribeConfigs => 2,
         ApiKey::DescribeAcls => 1,
+        // Sent only to a cluster that has share groups. Kafka 4.1 has no later version.
+        ApiKey::DescribeShareGroupOffsets => 0,
         _ => i16::MAX,
     }
 }

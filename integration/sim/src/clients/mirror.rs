@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use goatq_metadata::decide::mirrors::CreateMirror;
 use goatq_metadata::record::{MirrorRecord, SourceProperty};
+use goatq_protocol::message::describe_share_group_offsets::{DescribeShareGroupOffsetsRequest, ShareOffsetsGroup};
 use goatq_protocol::message::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use goatq_protocol::record::{BatchBuilder, BatchOptions, NewRecord};
 use goatq_protocol::wire::Message;
@@ -18,7 +19,7 @@ use super::fail_back::{REVOKED_USER, set_user};
 use goatq_traffic::client::Client;
 use goatq_traffic::group::{committed, coordinator};
 use goatq_traffic::history::{PartitionKey, Value};
-use goatq_traffic::{BEST_EFFORT_TOPIC, LOAD, Shared, TXN_TOPIC, committer, creator, random_sleep};
+use goatq_traffic::{BEST_EFFORT_TOPIC, LOAD, Shared, TXN_TOPIC, committer, creator, random_sleep, share_consumer};
 
 const COMPACTED_TOPIC: &str = "compacted";
 /// The topics that the mirror copies.
@@ -46,8 +47,16 @@ pub(crate) struct MirrorOperator {
     pub(crate) gaps: RefCell<String>,
     /// Set by the simulation to promote the mirror: `true` for a forced promotion.
     pub(crate) promote: Cell<Option<bool>>,
-    /// After the promotion, the offset of the committer's group in the copy and, unless forced, in the source.
-    pub(crate) offsets: Cell<Option<(i64, Option<i64>)>>,
+    /// After the promotion, the offsets of the committer's group and of the share group.
+    pub(crate) offsets: Cell<Option<[GroupOffset; 2]>>,
+}
+
+/// Where a group is in the first partition of the load.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct GroupOffset {
+    pub(crate) copied: i64,
+    /// `None` after a forced promotion.
+    pub(crate) original: Option<i64>,
 }
 
 impl MirrorOperator {
@@ -106,11 +115,14 @@ impl MirrorOperator {
         while !self.is_promoted.get() {
             random_sleep(&mut client.rng, 100).await;
         }
-        let force = self.promote.get() == Some(true);
-        let copied = group_offset(&mut client, committer::GROUP).await;
-        let original =
-            if force { None } else { Some(group_offset(&mut Client::new(shared, client.rng), committer::GROUP).await) };
-        self.offsets.set(Some((copied, original)));
+        let mut committed = GroupOffset { copied: group_offset(&mut client, committer::GROUP).await, original: None };
+        let mut start = GroupOffset { copied: start_offset(&mut client).await, original: None };
+        if self.promote.get() != Some(true) {
+            let mut source = Client::new(shared, client.rng);
+            committed.original = Some(group_offset(&mut source, committer::GROUP).await);
+            start.original = Some(start_offset(&mut source).await);
+        }
+        self.offsets.set(Some([committed, start]));
     }
 }
 
@@ -132,6 +144,27 @@ pub(super) async fn group_offset(client: &mut Client, group: &'static str) -> i6
             Some(offset) => return offset,
             None => random_sleep(&mut client.rng, 200).await,
         }
+    }
+}
+
+/// Returns the share group's start offset in the first partition of the load, or -1.
+async fn start_offset(client: &mut Client) -> i64 {
+    let groups = vec![ShareOffsetsGroup { group_id: share_consumer::GROUP.into(), topics: None }];
+    let request = DescribeShareGroupOffsetsRequest { groups };
+    loop {
+        let node = coordinator(client, share_consumer::GROUP).await;
+        if let Ok(response) = client.request(node, &request, 0).await
+            && let [group] = &response.groups[..]
+            && group.error_code == 0
+        {
+            let load = group.topics.iter().filter(|topic| topic.topic_name == LOAD);
+            match load.flat_map(|topic| &topic.partitions).find(|partition| partition.partition_index == 0) {
+                None => return -1,
+                Some(partition) if partition.error_code == 0 => return partition.start_offset,
+                Some(_) => {}
+            }
+        }
+        random_sleep(&mut client.rng, 200).await;
     }
 }
 

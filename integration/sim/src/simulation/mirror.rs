@@ -10,7 +10,7 @@ use std::time::Duration;
 use rand::RngExt;
 
 use super::{Options, Report, Simulation, add_host, is_fully_replicated, poll_to_completion, running_nodes};
-use crate::clients::mirror::{MirrorOperator, TOPICS, produce_compacted};
+use crate::clients::mirror::{GroupOffset, MirrorOperator, TOPICS, produce_compacted};
 use crate::invariants::{self, Invariant, NodeView};
 use crate::machine::{ClusterSpec, CrashKind, DiskMode, Machine, PORT, host};
 use goatq_traffic::LOAD;
@@ -202,15 +202,12 @@ impl Simulation {
         invariants::mirror::expect_stored_ids(&mut source, ranges.ok_or("the standby has no producer id ranges")?)?;
         invariants::mirror::check(&source, &copies, &self.shared.history.borrow().deleted, !is_forced)?;
         let end = copies[&(LOAD.to_owned(), 0)].values().map(|replica| replica.high_watermark).max().unwrap_or(0);
+        let is_copied = |&GroupOffset { copied, original }: &GroupOffset| {
+            copied <= end && original.is_none_or(|original| copied == original.min(end))
+        };
         match operator.offsets.get() {
-            Some((copied, original))
-                if copied <= end && original.is_none_or(|original| copied == original.min(end)) =>
-            {
-                Ok(())
-            }
-            offsets => {
-                Err(format!("the group's offsets in the mirror and the source are {offsets:?}; the log ends at {end}"))
-            }
+            Some(offsets) if offsets.iter().all(is_copied) => Ok(()),
+            offsets => Err(format!("the consumer group and the share group have {offsets:?}; the log ends at {end}")),
         }
     }
 }

@@ -178,12 +178,6 @@ impl Mirrors {
             groups.iter().filter(|(_, it)| is_share_group(it)).map(|(_, it)| &*it.group_id).collect();
         let readers = self.readers(report.kept.clone()).await?.groups.into_keys().filter(|it| link.groups.matches(it));
         report.groups = groups.iter().map(|(_, group)| group.group_id.clone()).chain(readers).collect();
-        let plain: Vec<_> = self.survey_queues(link, source).await.plain;
-        report.not_copied.extend(note(
-            "share groups",
-            &plain,
-            "after the promotion, set each with `goatq group reset-offsets`",
-        ));
         // A missing permission must show before anything has changed.
         for (address, group) in groups.iter().filter(|(_, group)| !is_share_group(group)) {
             super::offsets::read_source(link, address, &group.group_id).await?;

@@ -40,10 +40,11 @@ fn bounds(cli: &Cli, topic: &str) -> Value {
     json!([partition["start_offset"], partition["end_offset"]])
 }
 
-fn set_share_offset(node: &Node, start_offset: i64) {
+/// Sets a group's start offset in `t-0`, and creates the group if necessary. -1 leaves it without one.
+pub(super) fn set_share_offset(node: &Node, group: &str, start_offset: i64) {
     let partitions = vec![AlterSharePartition { partition_index: 0, start_offset }];
     let topics = vec![AlterShareTopic { topic_name: "t".into(), partitions }];
-    let request = AlterShareGroupOffsetsRequest { group_id: "s".into(), topics };
+    let request = AlterShareGroupOffsetsRequest { group_id: group.into(), topics };
     let altered = wait_until("the share group has an offset", || {
         let response = send_request(node, &request, 0)?;
         Ok((response.error_code == 0 && response.responses[0].partitions[0].error_code == 0).then_some(()))
@@ -62,7 +63,7 @@ fn a_new_cluster_gets_the_same_offsets_configs_and_groups() {
         old.ok(&format!("topic trim {topic} --before {start} -y"));
     }
     old.ok("group reset-offsets g --to 4 --topic t -y");
-    set_share_offset(&node, 4);
+    set_share_offset(&node, "s", 4);
     old.ok("cluster config set --group s share.auto.offset.reset=earliest");
     let _open = open_transaction(&node, "t", "open");
     old.ok("topic produce t --value last");
@@ -97,7 +98,7 @@ fn a_backup_fails_while_a_group_has_no_coordinator() {
     first.ok("group reset-offsets g --to 0 --topic t -y");
     let offsets = wait_until("the topic is known", || partition(cluster.node(1), "__consumer_offsets", 0)).unwrap();
     let (coordinator, cli) = (offsets.leader_id, Cli::of(cluster.node(offsets.leader_id % 3 + 1)));
-    set_share_offset(cluster.node(coordinator), 0);
+    set_share_offset(cluster.node(coordinator), "s", 0);
 
     cluster.node(coordinator).terminate().unwrap();
     let output = cli.output(&format!("backup create {at} --wait 2s"), b"");
@@ -134,12 +135,12 @@ fn a_topic_returns_as_of_a_time_under_a_new_name() {
     let (late, early) = (open_transaction(&node, "t", "late"), open_transaction(&node, "t", "early"));
     early.commit_transaction(CLIENT_TIMEOUT).unwrap();
     cli.ok("group reset-offsets g --to 0 --topic t -y");
-    set_share_offset(&node, 0);
+    set_share_offset(&node, "s", 0);
     let first = cli.json(&format!("backup create {at}"));
     late.commit_transaction(CLIENT_TIMEOUT).unwrap();
     cli.ok("topic produce t --value mistake");
     cli.ok("group reset-offsets g --to 2 -y");
-    set_share_offset(&node, 2);
+    set_share_offset(&node, "s", 2);
     let second = cli.json(&format!("backup create {at}"));
 
     let (id, time) = (second["id"].as_str().unwrap(), first["time"].as_str().unwrap());

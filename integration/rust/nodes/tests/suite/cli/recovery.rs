@@ -2,6 +2,7 @@
 
 mod fail_back;
 mod secrets;
+mod share_groups;
 mod sites;
 
 use std::collections::BTreeSet;

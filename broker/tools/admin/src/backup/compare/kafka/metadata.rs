@@ -146,7 +146,8 @@ impl Comparison {
             if is_reported || !state.source.topics.contains_key(&at.topic) {
                 continue;
             }
-            let item = format!("group {} in {}-{}", at.group, at.topic, at.partition);
+            let kind = if at.is_share { "share group" } else { "group" };
+            let item = format!("{kind} {} in {}-{}", at.group, at.topic, at.partition);
             let copy = state.copy.offsets.get(at).copied();
             let Some(&latest) = state.source.offsets.get(at) else {
                 // A mirror keeps the offsets that expire on the source.
@@ -175,9 +176,10 @@ mod tests {
 
     #[test]
     fn a_group_offset_may_trail_only_while_a_mirror_follows() {
+        let at = GroupPartition { group: "g".into(), is_share: false, topic: "t".into(), partition: 0 };
         let snapshot = |offset| Snapshot {
             topics: [("t".into(), Topic::default())].into(),
-            offsets: [(GroupPartition { group: "g".into(), topic: "t".into(), partition: 0 }, offset)].into(),
+            offsets: [(at.clone(), offset)].into(),
             ..Snapshot::default()
         };
         // The group has moved from 10 to 20 on the source.

@@ -15,7 +15,7 @@ use crate::acls::{AclFilter, Permission};
 use crate::backup::calls::maybe_stale;
 use crate::backup::compare::{CompareOptions, EXCLUDED_TOPICS};
 use crate::configs::{ConfigEntry, MAX_TOPICS_PER_REQUEST, Resource, describe_request, entries, value_of};
-use crate::groups::GroupListing;
+use crate::groups::{GroupListing, GroupOffset, GroupType};
 use crate::{Admin, Result, Target, check};
 
 const OTHER_GROUPS: &str = "groups outside the mirror";
@@ -23,6 +23,8 @@ const OTHER_GROUPS: &str = "groups outside the mirror";
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct GroupPartition {
     pub(super) group: String,
+    /// Whether the offset is the start offset of a share group.
+    pub(super) is_share: bool,
     pub(super) topic: String,
     pub(super) partition: i32,
 }
@@ -124,9 +126,7 @@ impl Snapshot {
     async fn read_offsets(&mut self, admin: &Admin, scope: &Scope, parallel: usize) -> Result<()> {
         let mut groups = Vec::new();
         for group in admin.all_groups().await? {
-            if group.protocol_type == "share" {
-                self.skipped.push(("share groups", group.name));
-            } else if scope.has_group(&group.name) {
+            if scope.has_group(&group.name) {
                 groups.push(group);
             } else {
                 self.skipped.push((OTHER_GROUPS, group.name));
@@ -154,6 +154,10 @@ pub(super) fn is_internal(topic: &str) -> bool {
 }
 
 async fn offsets_of(admin: &Admin, group: &GroupListing) -> Result<Offsets> {
+    // A portable client does not learn the group's type.
+    if group.protocol_type == "share" {
+        return start_offsets_of(admin, group).await;
+    }
     let request = OffsetFetchRequest { group_id: group.name.as_str().into(), topics: None, ..Default::default() };
     // The newest version of Kafka 2.1.
     let response = admin.send(Target::Broker(group.coordinator), &request, 5).await?;
@@ -164,9 +168,22 @@ async fn offsets_of(admin: &Admin, group: &GroupListing) -> Result<Offsets> {
             check(found.error_code, None)?;
             if found.committed_offset >= 0 {
                 let partition = found.partition_index;
-                let at = GroupPartition { group: group.name.clone(), topic: topic.name.to_string(), partition };
+                let topic = topic.name.to_string();
+                let at = GroupPartition { group: group.name.clone(), is_share: false, topic, partition };
                 offsets.insert(at, found.committed_offset);
             }
+        }
+    }
+    Ok(offsets)
+}
+
+async fn start_offsets_of(admin: &Admin, group: &GroupListing) -> Result<Offsets> {
+    let ids = vec![group.name.as_str().into()];
+    let mut offsets = Offsets::new();
+    for (_, starts) in admin.committed(Target::Broker(group.coordinator), GroupType::Share, ids).await? {
+        for GroupOffset { topic, partition, committed, .. } in starts? {
+            let at = GroupPartition { group: group.name.clone(), is_share: true, topic, partition };
+            offsets.extend(committed.map(|start| (at, start)));
         }
     }
     Ok(offsets)

@@ -1,0 +1,67 @@
+//! Plain share groups in a standby. `integration/suites/migration` has those of Kafka.
+
+use super::*;
+use crate::cli::backup::set_share_offset;
+
+/// Returns a cluster with the records `a` to `d`, of which the group `billing` has finished the first.
+fn with_backlog() -> (Node, Cli) {
+    let (node, cli) = start();
+    cli.ok("topic create t -p 1");
+    cli.pipe("topic produce t", "a\nb\nc\nd\n");
+    set_share_offset(&node, "billing", 1);
+    (node, cli)
+}
+
+#[test]
+fn a_share_group_keeps_its_backlog_through_a_promotion_and_a_fail_back() {
+    let (old, old_cli) = with_backlog();
+    let (standby, cli) = start();
+    let with_old = format!("--with-cluster {}", old.bootstrap());
+    let created = cli.ok(&format!("mirror create m --source {}", old.bootstrap()));
+    assert!(created.contains("1 group(s)") && !created.contains("share group"), "{created}");
+    await_agreement(&cli, &with_old);
+    assert_eq!(old_cli.ok("queue receive billing"), "b\n");
+    let promoted = cli.both("mirror promote m -y");
+    assert!(!format!("{promoted:?}").contains("billing"), "{promoted:?}");
+    assert_differs(&cli, &with_old, &[]);
+    assert_eq!(cli.ok("queue receive billing"), "c\n");
+    assert_differs(&cli, &with_old, &["queues"]);
+
+    let reversed = old_cli.ok(&format!("mirror reverse m --source {} -y", standby.bootstrap()));
+    assert!(!reversed.contains("share group"), "{reversed}");
+    old_cli.ok("mirror promote m -y");
+    assert_eq!(old_cli.ok("queue receive billing"), "d\n");
+}
+
+#[test]
+fn a_share_group_without_a_start_offset_begins_where_it_would_on_the_source() {
+    let (old, old_cli) = with_backlog();
+    let (_standby, cli) = start();
+    ["early", "late"].iter().for_each(|group| set_share_offset(&old, group, -1));
+    old_cli.ok("cluster config set --group early share.auto.offset.reset=earliest");
+    cli.ok(&format!("mirror create m --source {}", old.bootstrap()));
+    cli.ok("mirror promote m -y");
+    assert_eq!(cli.ok("queue receive early"), "a\n");
+    cli.fails("queue receive late --idle-timeout 1s", 5, "delivered no job");
+}
+
+#[test]
+fn a_share_group_that_cannot_follow_the_source_blocks_the_promotion() {
+    let (old, _old_cli) = with_backlog();
+    let (_standby, cli) = start();
+    cli.ok("topic create own -p 1");
+    cli.ok("group reset-offsets billing --topic own --to end -y");
+    cli.ok(&format!("mirror create m --source {}", old.bootstrap()));
+    cli.shows("mirror status", "group billing: a group of another type has its name");
+    cli.fails("mirror promote m --dry-run", 1, "a group of another type has its name");
+    cli.ok("group delete billing -y");
+    cli.shows("group describe billing --json", r#""committed": 1"#);
+
+    let worker = cli.spawn("queue receive billing -n 9 --idle-timeout 10m", &[]);
+    cli.shows("mirror status", "group billing: it has members in this cluster");
+    cli.fails("mirror promote m --dry-run", 1, "stop them until the promotion");
+    worker.interrupt();
+    worker.ends_with(0);
+    cli.ok("mirror promote m -y");
+    assert_eq!(cli.ok("queue receive billing"), "b\n");
+}
