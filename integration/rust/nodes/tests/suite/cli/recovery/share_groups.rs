@@ -1,5 +1,8 @@
 //! Plain share groups in a standby. `integration/suites/migration` has those of Kafka.
 
+use goatq_integration::cluster::send_request;
+use goatq_protocol::message::FindCoordinatorRequest;
+
 use super::*;
 use crate::cli::backup::set_share_offset;
 
@@ -8,6 +11,7 @@ fn with_backlog() -> (Node, Cli) {
     let (node, cli) = start();
     cli.ok("topic create t -p 1");
     cli.pipe("topic produce t", "a\nb\nc\nd\n");
+    send_request(&node, &FindCoordinatorRequest { key: "billing".into(), ..Default::default() }, 1).unwrap();
     set_share_offset(&node, "billing", 1);
     (node, cli)
 }
@@ -53,13 +57,13 @@ fn a_share_group_that_cannot_follow_the_source_blocks_the_promotion() {
     cli.ok("group reset-offsets billing --topic own --to end -y");
     cli.ok(&format!("mirror create m --source {}", old.bootstrap()));
     cli.shows("mirror status", "group billing: a group of another type has its name");
-    cli.fails("mirror promote m --dry-run", 1, "a group of another type has its name");
+    assert_eq!(cli.shows("mirror promote m --dry-run", "a group of another type has its name"), Some(1));
     cli.ok("group delete billing -y");
     cli.shows("group describe billing --json", r#""committed": 1"#);
 
     let worker = cli.spawn("queue receive billing -n 9 --idle-timeout 10m", &[]);
     cli.shows("mirror status", "group billing: it has members in this cluster");
-    cli.fails("mirror promote m --dry-run", 1, "stop them until the promotion");
+    assert_eq!(cli.shows("mirror promote m --dry-run", "stop them until the promotion"), Some(1));
     worker.interrupt();
     worker.ends_with(0);
     cli.ok("mirror promote m -y");
