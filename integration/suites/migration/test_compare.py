@@ -228,12 +228,16 @@ def test_a_share_group_keeps_its_backlog_and_its_start_offset_is_compared(move: 
     move.kafka.goatq("cluster", "config", "set", "--group=billing", "share.auto.offset.reset=earliest")
     assert accept(move.kafka, "billing", "shared", 10) == [*range(10)]
     move.write("shared", range(5))
+    assert accept(move.kafka, "billing", "shared", 5) == [*range(10, 15)]
+    move.write("shared", range(5))
+    # Kafka's start offset trails the last acknowledgement.
+    assert move.kafka.goatq("group", "describe", "billing")["offsets"][0]["committed"] == 10
     move.mirror("shared")
     report = move.compare()
     assert (report["differences"], report["compared"]["offsets"]) == ([], 1)
     move.promote()
     assert move.differences() == {}
-    assert accept(move.copy, "billing", "shared", 5) == [*range(10, 15)]
+    assert accept(move.copy, "billing", "shared", 10) == [*range(10, 20)]
     assert move.differences() == {"share group billing in shared-0": "10"}
 
 
