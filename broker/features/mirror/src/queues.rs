@@ -136,12 +136,15 @@ impl Mirrors {
         found
     }
 
-    /// The source must not direct a queue to this cluster's own topics.
+    /// The source must not direct a queue to this cluster's own topics, nor replace the state of one that uses them.
     fn check_queue(&self, link: &Link, image: &MetadataImage, name: &str, queue: &GroupQueue) -> Result<(), String> {
         let is_ours = |topic: &TopicImage| {
             image.topics.mirrors().topic(topic.id).is_some_and(|copy| copy.mirror_id == link.mirror.id)
         };
-        for topic in queue.topics.iter().chain(queue.dead_letters.iter().map(|letters| &letters.topic)) {
+        // The source may have only the start offsets of a former primary's queue, and not its finished jobs.
+        let local_letters = GroupQueue::of(image, name).dead_letters;
+        let letters = queue.dead_letters.iter().chain(local_letters.iter().filter(|it| !link.selects(&it.topic)));
+        for topic in queue.topics.iter().chain(letters.map(|letters| &letters.topic)) {
             if !link.selects(topic) || image.topics.by_name(topic).is_some_and(|local| !is_ours(local)) {
                 return Err(format!("the mirror does not copy its topic {topic}; add that to --topics"));
             }

@@ -3,6 +3,7 @@
 use bytestring::ByteString;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use goatq_config::internal_topic::InternalTopic;
+use goatq_config::queue::GroupQueue;
 use goatq_coordinator::group::consumer::Partitions;
 use goatq_coordinator::group::error::GroupError;
 use goatq_coordinator::group::share::request::{ShareGroupRequest, ShareGroupResponse};
@@ -30,14 +31,16 @@ impl SourceStart {
     }
 
     /// Returns the start offset to set, if any. `local` is `None` if the group has no state in the partition.
-    fn offset_to_set(self, local: Option<i64>) -> Option<i64> {
+    fn offset_to_set(self, local: Option<i64>, is_queue: bool) -> Option<i64> {
         if self.start_offset < 0 {
             // Without state, a member would take it for an added partition, and start at offset 0.
             return local.is_none().then_some(UNINITIALIZED_START_OFFSET);
         }
         // A new leader may report a lower high watermark than the one that an earlier copy saw.
         let offset = self.start_offset.min(self.end.max(local.unwrap_or(0)));
-        (local != Some(offset)).then_some(offset)
+        // A queue of this cluster, such as that of a former primary, would run its finished jobs again.
+        let is_kept = local.is_some_and(|local| local == offset || (is_queue && local > offset));
+        (!is_kept).then_some(offset)
     }
 }
 
@@ -53,7 +56,8 @@ impl Shares {
         let _setup = setup.lock.lock().await;
         let states = self.describe_or_create(group).await?.states;
         let known: Partitions = states.partitions().map(|(topic, _, all)| (topic, all.clone())).collect();
-        let reads = stream::iter(starts).map(|start| self.compare_start(group, start, &known));
+        let is_queue = !GroupQueue::of(&self.images.borrow(), group).is_plain();
+        let reads = stream::iter(starts).map(|start| self.compare_start(group, start, &known, is_queue));
         let compared: Vec<_> = reads.buffer_unordered(CONCURRENT_PARTITIONS).try_collect().await?;
         let mut changes: Vec<_> = compared.into_iter().flatten().collect();
         let image = self.images.borrow().clone();
@@ -73,13 +77,14 @@ impl Shares {
         group: &ByteString,
         start: SourceStart,
         known: &Partitions,
+        is_queue: bool,
     ) -> Result<Option<(ShareKey, i64)>, GroupError> {
         let mut local = None;
         if known.get(&start.topic).is_some_and(|all| all.contains(&start.partition)) {
             let summary = self.coordinator.read_summary(start.key(group)).await;
             local = summary.map_err(|_| GroupError::NotAvailable)?.map(|progress| progress.start_offset);
         }
-        Ok(start.offset_to_set(local).map(|offset| (start.key(group), offset)))
+        Ok(start.offset_to_set(local, is_queue).map(|offset| (start.key(group), offset)))
     }
 }
 
@@ -100,7 +105,14 @@ mod tests {
             ("deleted on the source", -1, Some(50), None),
         ] {
             let start = SourceStart { topic: Uuid::ZERO, partition: 0, start_offset, end: 80 };
-            assert_eq!(start.offset_to_set(local), expected, "{case}");
+            assert_eq!(start.offset_to_set(local, false), expected, "{case}");
         }
+    }
+
+    #[test]
+    fn a_queue_of_this_cluster_only_moves_forward() {
+        let start = SourceStart { topic: Uuid::ZERO, partition: 0, start_offset: 50, end: 80 };
+        let locals = [None, Some(-1), Some(49), Some(50), Some(51)];
+        assert_eq!(locals.map(|local| start.offset_to_set(local, true)), [Some(50), Some(50), Some(50), None, None]);
     }
 }

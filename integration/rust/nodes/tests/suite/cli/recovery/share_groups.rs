@@ -50,6 +50,22 @@ fn a_share_group_without_a_start_offset_begins_where_it_would_on_the_source() {
 }
 
 #[test]
+fn a_queue_without_its_dead_letter_topic_gets_its_start_offset_and_keeps_its_state_in_a_fail_back() {
+    let (old, old_cli) = start();
+    let (standby, cli) = start();
+    old_cli.ok("queue create jobs -p 1");
+    old_cli.pipe("topic produce jobs", "a\nb\nc\n");
+    assert_eq!(old_cli.ok("queue receive jobs"), "a\n");
+    cli.ok(&format!("mirror create m --source {} --topics jobs", old.bootstrap()));
+    cli.ok("mirror promote m -y");
+    cli.shows("group describe jobs --json", r#""committed": 1"#);
+    assert_eq!(old_cli.ok("queue receive jobs"), "b\n");
+    old_cli.ok(&format!("mirror reverse m --source {} -y", standby.bootstrap()));
+    old_cli.ok("mirror promote m -y");
+    assert_eq!(old_cli.ok("queue receive jobs"), "c\n");
+}
+
+#[test]
 fn a_share_group_that_cannot_follow_the_source_blocks_the_promotion() {
     let (old, _old_cli) = with_backlog();
     let (_standby, cli) = start();
