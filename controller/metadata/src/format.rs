@@ -68,10 +68,6 @@ gates! {
     DerivedDefaults = 6,
     /// A dead-letter topic without a retention of its own keeps its records.
     KeptDeadLetters = 6,
-    /// A mirror stores when it was last caught up.
-    MirrorProgress = 6,
-    /// `skip-lost` is stored for tiered topics.
-    StoredSkips = 6,
 }
 
 /// The cluster is at a format level that this build does not support.

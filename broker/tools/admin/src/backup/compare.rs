@@ -10,7 +10,7 @@ mod side;
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::{StreamExt, TryStreamExt, stream};
-use goatq_config::queue::registry;
+use goatq_config::queue::{kept_letters, registry};
 use goatq_config::schemas;
 use goatq_config::tiering::is_tiering_key;
 use goatq_rpc::inventory::StateKind;
@@ -131,7 +131,11 @@ fn topics(side: &Side<'_>) -> Items {
     let mut items = Items::new();
     for TopicCopy { description: topic, .. } in side.manifest.user_topics() {
         items.insert(format!("topic {}", topic.name), format!("{} partition(s)", topic.leader_epochs.len()));
-        let configs = side.manifest.topic_defaults.iter().chain(&topic.configs).filter(|(key, _)| !is_tiering_key(key));
+        let mut own = topic.configs.clone();
+        if topic.keeps_letters {
+            kept_letters::add_limits(&mut own);
+        }
+        let configs = side.manifest.topic_defaults.iter().chain(&own).filter(|(key, _)| !is_tiering_key(key));
         items.extend(configs.map(|(key, value)| (format!("topic {}: {key}", topic.name), value.trim().to_owned())));
     }
     items

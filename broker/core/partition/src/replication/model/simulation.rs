@@ -343,12 +343,10 @@ impl Simulation {
             Event::Fence { node } => {
                 self.scope.budget.fences -= 1;
                 let id = self.nodes[*node].id;
-                let scope = self.scope;
                 self.decide(|metadata| metadata.fence(id));
             }
             Event::Unfence { node } => {
                 let id = self.nodes[*node].id;
-                let scope = self.scope;
                 self.decide(|metadata| metadata.unfence(id));
             }
         }
@@ -459,7 +457,6 @@ impl Simulation {
             }
             Message::Altered { to, proposal, response } => self.altered(index(*to), proposal, response.clone()),
             &Message::Confirm { from, broker_epoch, changed_in } => {
-                let scope = self.scope;
                 self.decide(|metadata| metadata.confirm(from, broker_epoch, changed_in));
             }
         }

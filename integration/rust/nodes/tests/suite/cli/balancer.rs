@@ -33,7 +33,7 @@ fn a_new_broker_gets_its_share_once_its_file_is_like_the_others() {
     cli.shows("cluster doctor", "some brokers have no rack");
     let mut settings = Vec::new();
     for (reason, remedy) in [
-        ("broker 2 would delete or refuse records: its default for retention.ms", "log.retention.hours=2160"),
+        ("broker 2 would delete or refuse records: its default for max.message.bytes", "log.retention.hours=2160"),
         ("broker 2 has no broker.rack", "broker.rack=b"),
     ] {
         wait_until(reason, || Ok(cluster.nodes[0].log().contains(reason).then_some(()))).unwrap();

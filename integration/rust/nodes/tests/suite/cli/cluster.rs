@@ -25,6 +25,8 @@ fn the_remedies_of_doctor_clear_its_findings() {
     assert_eq!(cli.shows(DOCTOR, "CRITICAL replication-factor: internal topics have one replica"), Some(7));
     cli.shows(DOCTOR, "`goatq topic alter __consumer_offsets --replication-factor 3`");
     cli.ok("topic alter __consumer_offsets t --replication-factor 3");
+    assert_eq!(cli.shows(DOCTOR, "No risks found."), Some(0));
+    cli.ok("cluster config set min.insync.replicas=1");
     cli.shows(DOCTOR, "only one copy: __consumer_offsets, t");
     cli.ok("cluster config set min.insync.replicas=2");
     assert_eq!(cli.shows(DOCTOR, "No risks found."), Some(0));
