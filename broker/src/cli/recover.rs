@@ -38,7 +38,8 @@ async fn recover(args: &Recover) -> anyhow::Result<ExitCode> {
     recover_quorum(options, &args.without, confirm).await?;
     match args.execute {
         true => {
-            println!("This node is now the only voter. Start it; the other voters regain their votes as they rejoin.")
+            println!("This node is now the only voter. Start it; the other voters regain their votes as they rejoin.");
+            println!("If partitions stay offline, as after a crash of this node, run `goatq cluster unclean --elect`.");
         }
         false => println!("The quorum is unchanged. If the lost disks cannot be brought back, repeat with --execute."),
     }

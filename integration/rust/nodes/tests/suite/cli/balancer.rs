@@ -25,7 +25,7 @@ fn wait_for_hosts(cli: &Cli, topic: &str, expected: &[i64]) {
 #[test]
 fn a_new_broker_gets_its_share_once_its_file_is_like_the_others() {
     let cluster =
-        Cluster::start_with(1, &["balancer.interval.ms=200", "log.retention.hours=2160", "broker.rack=a"]).unwrap();
+        Cluster::start_with(1, &["balancer.interval.ms=200", "message.max.bytes=2000000", "broker.rack=a"]).unwrap();
     let cli = Cli::of(&cluster.nodes[0]);
     cli.ok("cluster wait");
     cli.ok("topic create t -p 4");
@@ -33,7 +33,7 @@ fn a_new_broker_gets_its_share_once_its_file_is_like_the_others() {
     cli.shows("cluster doctor", "some brokers have no rack");
     let mut settings = Vec::new();
     for (reason, remedy) in [
-        ("broker 2 would delete or refuse records: its default for max.message.bytes", "log.retention.hours=2160"),
+        ("broker 2 would delete or refuse records: its default for max.message.bytes", "message.max.bytes=2000000"),
         ("broker 2 has no broker.rack", "broker.rack=b"),
     ] {
         wait_until(reason, || Ok(cluster.nodes[0].log().contains(reason).then_some(()))).unwrap();

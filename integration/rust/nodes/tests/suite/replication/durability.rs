@@ -26,7 +26,7 @@ fn majority_commits(cluster: &Cluster) -> u64 {
 #[test]
 fn a_live_topic_changes_to_a_majority_of_syncs_and_back() {
     // Every response then looks like a backlog, so followers report records before even a fast disk has synced them.
-    let cluster = cluster(&["replica.fetch.max.bytes=1"]);
+    let cluster = cluster(&["replica.fetch.max.bytes=1", "log.durability=fsync"]);
     let writer = Writer::start(client::config_of(&cluster.nodes), TOPIC, PARTITIONS).unwrap();
     writer.wait_for_acks(100).unwrap();
     assert_eq!(majority_commits(&cluster), 0);

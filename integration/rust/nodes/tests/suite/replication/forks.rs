@@ -3,7 +3,7 @@
 use goatq_integration::cluster::{Cluster, quorum, wait_until};
 use goatq_integration::node::Node;
 
-use crate::replication::lost_disks::{goatq, recover};
+use crate::replication::lost_disks::{elect_crashed_survivor, goatq, recover};
 
 const STOPS: &str = "two clusters have this cluster id";
 
@@ -62,6 +62,7 @@ fn the_cluster_of_two_wiped_voters_stops_when_the_third_returns() {
     cluster.node(3).kill().unwrap();
     assert!(recover(cluster.node(3), &["--execute"]).status.success());
     cluster.node(3).restart().unwrap();
+    elect_crashed_survivor(&cluster.nodes[2]);
     cluster.node(1).restart().unwrap();
     wait_until("it rejoins", || Ok((quorum(&cluster.nodes[0])?.current_voters.len() == 2).then_some(()))).unwrap();
     cluster.node(2).restart().unwrap();

@@ -52,6 +52,12 @@ fn all_vote_with_their_disks(cluster: &Cluster) {
     await_isr_size(&cluster.nodes, 3);
 }
 
+/// By default, a replica that has crashed cannot tell alone whether it has all committed records.
+pub(crate) fn elect_crashed_survivor(survivor: &Node) {
+    goatq(survivor, "cluster wait --brokers 1");
+    goatq(survivor, "cluster unclean --elect");
+}
+
 #[test]
 fn recover_brings_back_everything_the_survivor_held() {
     let mut cluster = cluster(&[]);
@@ -82,7 +88,9 @@ fn recover_brings_back_everything_the_survivor_held() {
     assert_eq!(plan.matches("  - single-").count(), 2, "{plan}");
     let recovered = recover(cluster.node(1), &["--execute"]);
     assert!(recovered.status.success(), "{}", text(&recovered));
+    assert!(text(&recovered).contains("goatq cluster unclean --elect"));
     cluster.node(1).restart().unwrap();
+    elect_crashed_survivor(&cluster.nodes[0]);
     all_vote_with_their_disks(&cluster);
     health_reports(cluster.node(1), "200 OK");
     assert!(status(cluster.node(2)).status.success());
@@ -92,7 +100,7 @@ fn recover_brings_back_everything_the_survivor_held() {
 
 #[test]
 fn the_doctor_reports_what_a_crashed_survivor_may_not_have_synced() {
-    let mut cluster = cluster(&[]);
+    let mut cluster = cluster(&["log.durability=fsync"]);
     for durability in ["page-cache", "fsync-majority"] {
         goatq(&cluster.nodes[0], &format!("topic create {durability} -p 1 -r 3 -c durability={durability}"));
         goatq(&cluster.nodes[0], &format!("topic produce {durability} --value kept"));

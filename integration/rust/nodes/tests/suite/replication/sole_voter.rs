@@ -3,6 +3,7 @@
 use goatq_integration::cluster::{CLUSTER_ID, Cluster, create_topic, wait_for_brokers, wait_until};
 use goatq_protocol::ErrorCode;
 
+use crate::replication::lost_disks::goatq;
 use crate::replication::min_insync::produce_until;
 use crate::replication::support::{PARTITIONS, TOPIC, await_isr_size, leader};
 
@@ -21,6 +22,7 @@ fn the_only_voter_hands_over_its_partitions_when_it_stops() {
     await_isr_size(&cluster.nodes, 3);
 
     // It hands nothing to brokers that have just crashed.
+    goatq(cluster.node(1), "cluster config set min.insync.replicas=1");
     cluster.nodes[1..].iter_mut().for_each(|node| node.kill().unwrap());
     let voter = &cluster.nodes[0];
     wait_until("the loss is noticed", || Ok(voter.get("/readyz")?.contains("is down").then_some(()))).unwrap();
