@@ -99,6 +99,7 @@ async fn no_value_of_one_broker_deletes_earlier_than_the_stored_one() {
         other.apply_stored(&image);
         let broker = dynamic.map(|value| ("log.retention.ms".to_owned(), value.to_owned())).into_iter().collect();
         other.apply_usable(Dynamic { broker, ..Dynamic::default() });
+        assert_eq!(other.overruled_retention().len(), usize::from(dynamic == Some("1000")));
         assert_eq!(other.topic(None).log.retention_ms, expected, "{file:?} {dynamic:?}");
     }
 }

@@ -159,7 +159,7 @@ pub struct Partition {
     /// Advanced only on a leader that has followers.
     pub(crate) log_end: Arc<OffsetGate>,
     pub(crate) durable: Arc<OffsetGate>,
-    /// On a leader, what it has synced and its in-sync followers have received.
+    /// On a leader, what its in-sync followers have received, and it has synced or committed.
     pub(crate) received: Arc<OffsetGate>,
     /// The followers count as slow until they have received this offset.
     pub(crate) overdue: AtomicI64,

@@ -118,7 +118,7 @@ pub enum FeatureRefusal {
     /// The level would stop writes.
     #[error(
         "Partition {partition} would get a minimum ISR of {minimum}, but has fewer in-sync replicas. Wait until its \
-         replicas have caught up, or set min.insync.replicas=1 on its topic."
+         replicas have caught up, or keep the former minimum with `goatq cluster config set min.insync.replicas=1`."
     )]
     BelowMinIsr { partition: String, minimum: usize },
 }

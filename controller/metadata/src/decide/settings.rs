@@ -7,6 +7,8 @@
 //! 3. The first value is the safest of theirs. It is chosen again for each node that joins before the first topic
 //!    exists, and for each broker whose replicas are older than its first report, as after a
 //!    migration. So the order in which the nodes start does not matter.
+//! 4. Only an edit of a file shortens the retention to its default. The departure of the last broker that has the line
+//!    does not.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -133,6 +135,13 @@ impl Setting {
         (self.safety)(value) < (self.safety)(other)
     }
 
+    /// Whether `value` is the default of one of [`RETENTION`], and deletes records that the stored value keeps.
+    fn default_would_delete(self, image: &MetadataImage, value: &str) -> bool {
+        RETENTION.iter().any(|setting| setting.key == self.key)
+            && value == self.default
+            && self.stored(image).is_some_and(|stored| self.deletes_earlier(value, stored))
+    }
+
     pub(super) fn store(self, value: &str) -> MetadataRecord {
         CLUSTER_SETTINGS.set(&self.key.to_owned(), Some(&value.to_owned()))
     }
@@ -201,6 +210,10 @@ impl ReportSettings {
         for setting in SETTINGS {
             let Some(value) = setting.choose(image, &quorum.voters, &files, is_forming) else { continue };
             if setting.stored(image) == Some(value) {
+                continue;
+            }
+            let is_edit = previous.as_ref().is_some_and(|former| former.get(setting.key) != self.file.get(setting.key));
+            if !is_edit && setting.default_would_delete(image, value) {
                 continue;
             }
             records.push(setting.store(value));

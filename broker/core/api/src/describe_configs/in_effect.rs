@@ -40,7 +40,13 @@ pub(super) fn apply(entries: &mut [Described], live: &LiveConfig, image: &Metada
     let config = live.current();
     let factor = usize::try_from(default_replication_factor(&config, image)).unwrap_or(1);
     let derived = derived(image, None, factor, "log.durability");
-    let values = [of_node(live, &config), of_topics(&config, image), of_security(live, &config), derived];
+    let values = [
+        of_node(live, &config),
+        of_topics(&config, image),
+        of_security(live, &config),
+        derived,
+        live.overruled_retention(),
+    ];
     replace(entries, values.into_iter().flatten().chain([("cluster.id", image.cluster_id.to_string())]));
 }
 

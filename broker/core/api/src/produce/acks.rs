@@ -30,52 +30,62 @@ impl PendingAck {
         let Appended { last_offset, leader_epoch, .. } = self.appended;
         if acks == Acks::AllInSync {
             self.partition.is_committed(last_offset, leader_epoch)
+        } else if self.needs_followers(cx, acks) {
+            self.partition.is_received(last_offset, leader_epoch) && !self.partition.has_elr()
         } else {
-            self.partition.is_durable(last_offset, leader_epoch) && !self.is_at_risk(cx, acks)
+            self.partition.is_durable(last_offset, leader_epoch)
         }
     }
 
-    /// Whether a failover of which this leader knows nothing yet could truncate the record.
-    fn is_at_risk(&self, cx: &RequestContext, acks: Acks) -> bool {
-        let Appended { last_offset, leader_epoch, .. } = self.appended;
-        acks == Acks::Leader
-            && self.partition.may_fail_over()
-            && cx.node.applied.confirmations().are_needed()
-            && (self.partition.has_elr() || !self.partition.is_received(last_offset, leader_epoch))
+    /// Whether a failover of which this leader knows nothing yet could truncate a record that only it has.
+    fn needs_followers(&self, cx: &RequestContext, acks: Acks) -> bool {
+        acks == Acks::Leader && self.partition.may_fail_over() && cx.node.applied.confirmations().are_needed()
     }
 
     async fn acknowledged(&self, cx: &RequestContext, rule: AckRule) -> Result<(), CommitError> {
         let Appended { last_offset, leader_epoch, .. } = self.appended;
-        self.partition.wait_acknowledged(rule.acks == Acks::AllInSync, last_offset, leader_epoch).await?;
-        if self.is_at_risk(cx, rule.acks) { Box::pin(self.confirmed(cx, rule)).await } else { Ok(()) }
+        if !self.needs_followers(cx, rule.acks) {
+            self.partition.wait_acknowledged(rule.acks == Acks::AllInSync, last_offset, leader_epoch).await?;
+        }
+        // The process may have been paused meanwhile.
+        if self.needs_followers(cx, rule.acks) { Box::pin(self.received(cx, rule)).await } else { Ok(()) }
     }
 
     /// Waits until the followers have the record. If one is slow, or a replica outside the ISR could take over, the
     /// controller must confirm that this broker still leads.
-    async fn confirmed(&self, cx: &RequestContext, rule: AckRule) -> Result<(), CommitError> {
+    async fn received(&self, cx: &RequestContext, rule: AckRule) -> Result<(), CommitError> {
         let Self { partition, appended: Appended { last_offset, leader_epoch, .. }, .. } = self;
-        let confirmations = cx.node.applied.confirmations();
         let received = || partition.wait_received(*last_offset, *leader_epoch);
-        let due = rule.appended + confirmations.follower_timeout().min(rule.timeout / 2);
-        let mut is_overdue = false;
+        let due = rule.appended + cx.node.applied.confirmations().follower_timeout().min(rule.timeout / 2);
+        let mut missed = None;
         if !partition.has_slow_follower() {
             match timeout_at(due, received()).await {
                 Ok(Ok(())) if partition.has_elr() => {}
                 Ok(result) => return result,
-                Err(_) => is_overdue = true,
+                Err(_) => missed = Some(due),
             }
-        }
-        if is_overdue {
-            partition.mark_overdue(*last_offset);
         }
         tokio::select! {
             biased;
-            result = received(), if !partition.has_elr() => return result,
-            // The follower may be silent because this broker has just been cut off.
-            () = confirmations.as_of(due), if is_overdue => {}
-            () = confirmations.recent(), if !is_overdue => {}
+            result = received(), if !partition.has_elr() => result,
+            result = Box::pin(self.confirmed(cx, missed)) => result,
         }
-        let leads = partition.is_durable(*last_offset, *leader_epoch) && !cx.node.is_fenced_unaware();
+    }
+
+    /// Waits for this leader's sync, and then for the controller. `missed` is when the followers should have had the
+    /// record.
+    async fn confirmed(&self, cx: &RequestContext, missed: Option<Instant>) -> Result<(), CommitError> {
+        let Appended { last_offset, leader_epoch, .. } = self.appended;
+        let confirmations = cx.node.applied.confirmations();
+        self.partition.wait_acknowledged(false, last_offset, leader_epoch).await?;
+        if let Some(due) = missed {
+            self.partition.mark_overdue(last_offset);
+            // The follower may be silent because this broker has just been cut off.
+            confirmations.as_of(due).await;
+        } else {
+            confirmations.recent().await;
+        }
+        let leads = self.partition.is_durable(last_offset, leader_epoch) && !cx.node.is_fenced_unaware();
         if leads { Ok(()) } else { Err(CommitError::NotLeader) }
     }
 

@@ -17,8 +17,8 @@ impl Partition {
         self.has_elr.load(Ordering::Acquire)
     }
 
-    /// Returns whether this leader has synced the record that it appended at `offset` in `leader_epoch`, and its in-sync
-    /// followers have received it.
+    /// Returns whether the in-sync followers have received the record appended at `offset` in `leader_epoch`, and this
+    /// leader has synced or committed it.
     pub fn is_received(&self, offset: i64, leader_epoch: i32) -> bool {
         self.received.reached() > offset && self.leads_in(leader_epoch)
     }

@@ -7,8 +7,14 @@ use goatq_metadata::image::MetadataImage;
 
 use super::LiveConfig;
 use crate::describe::canonical;
+use crate::key::Key;
 use crate::layers::{Dynamic, Layers};
 use crate::table;
+
+/// Returns the topic config whose default is this key of [`RETENTION`].
+fn topic_key(name: &str) -> Option<&'static Key> {
+    table::topic_key(name.strip_prefix("log.")?)
+}
 
 impl LiveConfig {
     /// Returns what this node reports of its static configuration.
@@ -29,7 +35,7 @@ impl LiveConfig {
 
     /// Returns the static value of one of [`RETENTION`] in any unit, in a form that equal values share.
     fn own_retention(&self, name: &str) -> Option<String> {
-        let key = table::topic_key(name.strip_prefix("log.")?)?;
+        let key = topic_key(name)?;
         let value = Layers { settings: &self.settings, dynamic: &Dynamic::default() }.topic_default(key)?.into_owned();
         if let Ok(number) = value.trim().parse::<i64>() {
             return Some(number.max(-1).to_string());
@@ -41,9 +47,20 @@ impl LiveConfig {
     /// one. Such a value applies at once, so an operator can save records that are about to expire.
     fn keeps_longer(&self, key: &str, stored: &str) -> bool {
         let Some(setting) = RETENTION.into_iter().find(|setting| setting.key == key) else { return false };
-        let synonyms = table::topic_synonyms(key.trim_start_matches("log."));
+        let synonyms = topic_key(key).map(|key| table::topic_synonyms(key.name)).unwrap_or_default();
         synonyms.iter().any(|(name, _)| self.settings.get(name).is_some())
             && self.own_retention(key).is_some_and(|own| !setting.deletes_earlier(&own, stored))
+    }
+
+    /// Returns this broker's dynamic configs that would delete records too early, each with the value that applies.
+    pub fn overruled_retention(&self) -> Vec<(&'static str, String)> {
+        self.with_layers(|layers| {
+            let overruled = RETENTION
+                .iter()
+                .map(|setting| setting.key)
+                .filter(|key| layers.dynamic.broker.get(*key).is_some_and(|value| layers.deletes_early(key, value)));
+            overruled.filter_map(|key| Some((key, layers.topic_default(topic_key(key)?)?.into_owned()))).collect()
+        })
     }
 
     /// Puts the stored values in the place of this node's own, where they differ.

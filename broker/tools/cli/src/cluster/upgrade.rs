@@ -14,8 +14,9 @@ use goatq_admin::Admin;
 const CHANGES: [(Gate, &str); 4] = [
     (
         Gate::DerivedDefaults,
-        "With three or more replicas, an unset min.insync.replicas becomes 2. Writes with acks=all then fail while only \
-         one replica is in sync.",
+        "With three or more replicas, an unset min.insync.replicas becomes 2, and so does a minimum of 1 on an internal \
+         topic. While only one replica is in sync, writes with acks=all and offset commits then fail, and consumers get \
+         no new records.",
     ),
     (
         Gate::DerivedDefaults,

@@ -28,9 +28,13 @@ impl Leader {
         self.synced_ends().fold(i64::MAX, i64::min)
     }
 
-    /// Returns the end of the records that this leader has synced and every member has, at least in memory.
+    /// Returns the end of the records that every member has, at least in memory, and that this leader has synced or
+    /// committed. So `acks=1` is never slower than `acks=all`, whose majority need not include the leader.
     pub(crate) fn received_by_all(&self) -> i64 {
-        self.members().map(|follower| follower.received.unwrap_or(-1)).fold(self.durable_end, i64::min)
+        self.members()
+            .map(|follower| follower.received.unwrap_or(-1))
+            .fold(self.durable_end, i64::min)
+            .max(self.high_watermark)
     }
 
     /// Returns the high watermark if it has moved.

@@ -158,6 +158,22 @@ fn retention_is_shared_once_the_brokers_agree() {
 }
 
 #[test]
+fn brokers_without_the_line_replace_the_others_and_delete_nothing() {
+    let mut cluster = Cluster::with_files([&[(RETENTION_MS.key, "-1")]; 3], &[1, 2, 3]);
+    cluster.raise().unwrap();
+    cluster.register(4, false);
+    cluster.start(4, &[]);
+    for broker_id in 1..=3 {
+        let broker_epoch = cluster.image.brokers.get(broker_id).unwrap().epoch;
+        cluster.apply(UnregisterBrokerRecord { broker_id, broker_epoch });
+    }
+    cluster.start(4, &[]);
+    assert_eq!(RETENTION_MS.stored(&cluster.image), Some("-1"));
+    cluster.start(4, &[(RETENTION_MS.key, "1000")]);
+    assert_eq!(RETENTION_MS.stored(&cluster.image), Some("1000"));
+}
+
+#[test]
 fn each_cleanup_policy_deletes_what_the_other_keeps() {
     let deletes_earlier = |value, other| CLEANUP_POLICY.deletes_earlier(value, other);
     assert!(deletes_earlier("delete", "compact") && deletes_earlier("compact", "delete"));
