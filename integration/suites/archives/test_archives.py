@@ -3,6 +3,7 @@
 import re
 import shutil
 import subprocess
+import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
@@ -45,6 +46,11 @@ def level(node: Node) -> int:
     return int(re.findall(r"^goatq_format_level (\d+)", node.get("/metrics"), re.MULTILINE)[0])
 
 
+def first_time(log: Path) -> float:
+    """Returns the base timestamp of a file's first batch, in seconds."""
+    return int.from_bytes(log.read_bytes()[27:35], signed=True) / 1000
+
+
 def start(archive: Archive) -> None:
     """Starts the nodes that do not run, and waits until all serve."""
     everyone = [node for site in archive.sites for node in site.nodes.values()]
@@ -85,11 +91,13 @@ def check_undamaged(archive: Archive) -> None:
 @each_release
 def test_opens_whole(release: int, folder: Path) -> None:
     with unpacked(release, folder) as archive:
+        started = time.time()
         start(archive)
         check_whole(archive)
         check_undamaged(archive)
-        # After a kill, a follower may have to truncate what the new binary wrote and did not commit.
-        assert not [path for node in archive.main.nodes for path in archive.main.files(node, "*/truncated")]
+        # Leaders move off the broker in maintenance. A follower then truncates any new, uncommitted records.
+        truncated = [path for node in archive.main.nodes for path in archive.main.files(node, "*/truncated/*")]
+        assert not [path for path in truncated if first_time(path) < started]
         assert all("replayed journal" in node.output() for node in archive.main.nodes.values())
     if release >= 2:
         backups.check_restore(archive.main)

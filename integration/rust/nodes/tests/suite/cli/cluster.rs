@@ -123,8 +123,8 @@ fn replicas_move_between_directories() {
     }
     cli.fails("cluster move t --broker 1 --log-dir /elsewhere", 5, "log.dirs");
     assert_eq!(cli.ok("topic consume t -e"), "kept\n");
-    cli.ok("cluster config set --broker 1 log.retention.ms=123456");
-    cli.shows("cluster config list --broker 1", "log.retention.ms broker 123456");
+    cli.ok("cluster config set --broker 1 log.retention.ms=1234567890");
+    cli.shows("cluster config list --broker 1", "log.retention.ms broker 1234567890");
     cli.ok("cluster config delete --broker 1 log.retention.ms");
     assert!(!cli.ok("cluster config list --broker 1 --all").contains("123456"));
 }
