@@ -3,6 +3,7 @@
 //! An API call passes the [`guard`] and the login, and then runs as Kafka requests of that user ([`connector`]).
 
 mod call;
+mod changes;
 mod connector;
 mod produce;
 mod queues;

@@ -100,7 +100,7 @@ impl Controller {
             ),
             NodeFault::CutOffController => format!(
                 "node {id} is the active controller, but its connections with other nodes fail in one direction. Check \
-                 the firewall and the network of its listener{}",
+                 that they run, and then the firewall and the network of its listener{}",
                 address(id)
             ),
             NodeFault::StalledDisk => {

@@ -454,7 +454,7 @@ pub(super) fn settings(id: i32, spec: &ClusterSpec) -> Vec<(&'static str, String
         ("num.replica.fetchers", text(if id == 3 { "2" } else { "1" })),
         (
             "deleted.topic.retention.ms",
-            text(if id == crate::clients::undeleter::RETAINING_NODE { "31536000000" } else { "0" }),
+            text(if id == crate::clients::undeleter::RETAINING_NODE && spec.rolls { "31536000000" } else { "0" }),
         ),
         ("replica.socket.timeout.ms", text("1000")),
         ("controlled.shutdown.max.wait.ms", text(if id == 1 { "0" } else { "500" })),

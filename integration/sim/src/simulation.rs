@@ -205,8 +205,9 @@ impl Simulation {
     fn new(seed: u64, options: Options) -> Self {
         let mut simulation = Self::without_clients(seed, options, false);
         invariants::tokens::add_client(&mut simulation.sim, &simulation.shared);
-        let undeleter = crate::clients::undeleter::client(&simulation.shared);
-        for (name, client) in traffic::create_clients(&simulation.shared).into_iter().chain([undeleter]) {
+        // In the other runs, deletions are final.
+        let undeleter = simulation.rolls.then(|| crate::clients::undeleter::client(&simulation.shared));
+        for (name, client) in traffic::create_clients(&simulation.shared).into_iter().chain(undeleter) {
             simulation.sim.client(name, async move {
                 client.await;
                 Ok(())

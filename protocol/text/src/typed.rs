@@ -102,10 +102,18 @@ pub fn key_value(text: &str) -> Result<(String, String), String> {
 /// Fails without a key, and if the key's name has a unit but its value is no duration or size.
 pub fn config(text: &str) -> Result<(String, String), String> {
     let (key, value) = key_value(text)?;
+    let value = config_value(&key, &value)?;
+    Ok((key, value))
+}
+
+/// Parses the value of a [`config`].
+///
+/// # Errors
+/// Fails if the key's name has a unit but the value is no duration or size.
+pub fn config_value(key: &str, value: &str) -> Result<String, String> {
     let list = value.strip_prefix('[').and_then(|value| value.strip_suffix(']')).filter(|_| !key.contains("password"));
-    let value = list.unwrap_or(&value);
-    let number = in_unit_of(&key, value.trim())?;
-    Ok((key, number.unwrap_or_else(|| value.to_owned())))
+    let value = list.unwrap_or(value);
+    Ok(in_unit_of(key, value.trim())?.unwrap_or_else(|| value.to_owned()))
 }
 
 /// Converts a duration or size to the unit in the key's name. The broker judges all other values.

@@ -26,12 +26,15 @@ const INTERNAL: &str = "The coordinators find their state in this internal topic
 const FIFO: &str =
     "An SQS FIFO queue reads this topic. With more partitions, its message groups would lose their order.";
 
+const SCHEMAS: &str = "The schema registry keeps its log in the only partition of this topic.";
+
 /// Returns why a topic may not grow, if so.
 fn forbidden(image: &MetadataImage, topic: &CreatePartitionsTopic) -> Option<&'static str> {
     let is_unchanged = image.topics.by_name(&topic.name).is_some_and(|known| topic.count <= known.partition_count());
     match () {
         () if is_mirrored(image, &topic.name) => Some(MIRRORED),
         () if is_internal(&topic.name) && !is_unchanged => Some(INTERNAL),
+        () if topic.name == goatq_config::schemas::TOPIC && !is_unchanged => Some(SCHEMAS),
         () if sqs::has_fifo_queue(image, &topic.name) && !is_unchanged => Some(FIFO),
         () => None,
     }

@@ -59,7 +59,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: DeleteTopicsRequest) ->
         charged.map_err(|error| responses.push(result(topic.clone(), Some(error)))).is_ok()
     });
     let delete = DeleteTopics { topics: topics.clone() };
-    let retention_ms = cx.node.config.deleted_topic_retention_ms();
+    let retention_ms = cx.node.config.deleted_topic_retention_ms(&cx.node.image());
     let submitted = if retention_ms == 0 {
         submit(cx, delete, request.timeout_ms).await
     } else {

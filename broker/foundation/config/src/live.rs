@@ -131,11 +131,6 @@ impl LiveConfig {
         self.current.read().config.clone()
     }
 
-    /// Returns `deleted.topic.retention.ms`.
-    pub fn deleted_topic_retention_ms(&self) -> i64 {
-        self.keeps_for_ms("deleted.topic.retention.ms")
-    }
-
     /// Returns how long an undeleted topic ignores `retention.ms`.
     pub fn undelete_grace_ms(&self) -> i64 {
         self.keeps_for_ms("undeleted.topic.grace.ms")

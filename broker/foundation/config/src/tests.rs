@@ -503,5 +503,5 @@ fn unknown_retention_deletes_nothing() {
     live.apply_usable(Dynamic { cluster, ..Dynamic::default() });
     assert_eq!(limits(&[]), (-1, -1, i64::MAX));
     assert_eq!(limits(&[("retention.ms", "5")]), (5, 9, 0));
-    assert_eq!(live.deleted_topic_retention_ms(), i64::MAX);
+    assert_eq!(live.deleted_topic_retention_ms(&goatq_metadata::image::MetadataImage::default()), i64::MAX);
 }

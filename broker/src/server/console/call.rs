@@ -27,6 +27,12 @@ impl Call {
         self.query.get(name).map(String::as_str).ok_or_else(|| invalid(format!("query parameter {name} is missing")))
     }
 
+    /// Reads a query parameter such as `dry_run=true`. A typo must not turn a preview into a change.
+    pub(super) fn flag(&self, name: &str) -> Result<bool> {
+        let value = self.query.get(name).map_or(Ok(false), |value| value.parse());
+        value.map_err(|_| invalid(format!("query parameter {name} must be true or false")))
+    }
+
     pub(super) fn body<T: DeserializeOwned>(&self) -> Result<T> {
         let text = goatq_text::encoding::decode(&self.body)
             .map_err(|error| invalid(format!("invalid request body: {error}")))?;

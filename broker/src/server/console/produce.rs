@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use axum::response::Response;
+use axum::Json;
+use axum::response::{IntoResponse, Response};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
@@ -12,10 +13,11 @@ use goatq_admin::resend::Resend;
 use goatq_admin::schemas::codec::{Encoder, Part};
 use goatq_admin::{Admin, AdminError, ErrorKind};
 use serde::{Deserialize, Deserializer};
+use serde_json::json;
 
 use super::call::{Call, invalid, json};
 use super::records::MAX_RECORDS;
-use crate::server::http::error::Result;
+use crate::server::http::error::{Result, status};
 
 /// Bounds the keys and values of one call after encoding. A schema's defaults can make them larger than the request.
 const MAX_ENCODED_BYTES: usize = 16 << 20;
@@ -182,10 +184,17 @@ pub(super) async fn produce(call: &Call) -> Result<Response> {
         records.push(conversion.record(input, now_ms).await.map_err(|error| blame(error, Some(index)))?);
     }
     let mut producer = call.admin.producer(topic, false).await?;
-    json(producer.send(&records).await.map_err(|error| {
-        let index = producer.refused_record(&error);
-        blame(error, index)
-    }))
+    let error = match producer.send(&records).await {
+        Ok(produced) => return json(Ok(produced)),
+        Err(error) => error,
+    };
+    let index = producer.refused_record(&error);
+    let mut error = blame(error, index);
+    let stored = producer.written().iter().flatten().count();
+    if stored > 0 {
+        error = error.about(format_args!("stored {stored} of {count} records, but not the others"));
+    }
+    Ok((status(error.kind), Json(json!({ "error": error, "written": producer.written() }))).into_response())
 }
 
 /// Reads the original as the user, so a record of any size needs only a small request.

@@ -4,9 +4,11 @@ use std::cell::RefCell;
 
 use axum::response::Response;
 use goatq_admin::offsets::Position;
+use goatq_admin::plan::configs::values;
 use goatq_admin::queue_setup::configs::Changes;
 use goatq_admin::queue_setup::{self, NewQueue, Operator, QueueChange, Usage};
 use goatq_admin::{AdminError, ErrorKind};
+use goatq_filter::{Filter, Verdict};
 use serde::{Deserialize, Serialize};
 
 use super::call::{Call, invalid, json};
@@ -89,7 +91,8 @@ impl Browser {
 }
 
 pub(super) async fn create(call: &Call) -> Result<Response> {
-    let Create { name: queue, topic, partitions, replication_factor, configs: settings, confirmed } = call.body()?;
+    let Create { name: queue, topic, partitions, replication_factor, configs, confirmed } = call.body()?;
+    let settings = values(configs)?;
     let new = NewQueue {
         queue,
         topic,
@@ -104,7 +107,8 @@ pub(super) async fn create(call: &Call) -> Result<Response> {
 }
 
 pub(super) async fn alter(call: &Call) -> Result<Response> {
-    let Alter { configs: settings, confirmed } = call.body()?;
+    let Alter { configs, confirmed } = call.body()?;
+    let settings = values(configs)?;
     let change = QueueChange { queue: call.parameter("name")?.to_owned(), topic: None, settings };
     let browser = Browser::new(confirmed);
     browser.respond(change.apply(&call.admin, &browser).await.map(|()| None))
@@ -118,7 +122,11 @@ pub(super) async fn purge(call: &Call) -> Result<Response> {
 pub(super) async fn dead_letters(call: &Call) -> Result<Response> {
     let before = call.query.get("before").map(|offset| offset.parse()).transpose();
     let before = before.map_err(|_| invalid("query parameter before is not an offset"))?;
-    json(call.admin.dead_letters(call.parameter("name")?, before).await)
+    let queue = call.parameter("name")?;
+    let Some(text) = call.query.get("filter") else { return json(call.admin.dead_letters(queue, before).await) };
+    let filter = Filter::new(text, "")?;
+    let matches = async |letter: &_| filter.judge(letter, &mut None).await == Verdict::Match;
+    json(call.admin.search_dead_letters(queue, before, matches).await)
 }
 
 pub(super) async fn redrive(call: &Call) -> Result<Response> {

@@ -63,6 +63,9 @@ struct PageCursor {
     range: Option<Range>,
     #[serde(default)]
     sizes: BatchSizes,
+    /// Whether a read without an end also takes the partitions that are added later.
+    #[serde(default)]
+    is_whole_topic: bool,
 }
 
 impl PageCursor {
@@ -71,8 +74,9 @@ impl PageCursor {
         let seek = |position| admin.seek(topic, &request.partitions, position, request.read_committed);
         let Cursor { topic, read_committed, next, end, .. } = seek(request.position.unwrap_or(Position::Start)).await?;
         let sizes = BatchSizes::default();
+        let is_whole_topic = request.partitions.is_empty();
         let Some(until) = request.until.or(request.backward.then_some(Position::End)) else {
-            return Ok(Self { topic, topic_id, read_committed, next, end, range: None, sizes });
+            return Ok(Self { topic, topic_id, read_committed, next, end, range: None, sizes, is_whole_topic });
         };
         let first_window = request.backward.then(|| (limit / next.len().max(1)).max(1) as i64);
         let time = |position| if let Position::Timestamp(time) = position { Some(time) } else { None };
@@ -81,7 +85,30 @@ impl PageCursor {
         let last = if times.until.is_some() { end.clone() } else { seek(until).await?.next };
         let mut range = Range::new(next, last, first_window);
         range.times = times;
-        Ok(Self { topic, topic_id, read_committed, next: range.window_starts(), end, range: Some(range), sizes })
+        Ok(Self {
+            topic,
+            topic_id,
+            read_committed,
+            next: range.window_starts(),
+            end,
+            range: Some(range),
+            sizes,
+            is_whole_topic,
+        })
+    }
+
+    async fn with_new_partitions(mut self, admin: &Admin) -> Result<Self> {
+        if !self.is_whole_topic || self.range.is_some() {
+            return Ok(self);
+        }
+        let mut added = admin.topic(&self.topic).await?.indexes();
+        added.retain(|index| !self.next.contains_key(index));
+        if !added.is_empty() {
+            let cursor = admin.seek(&self.topic, &added, Position::Start, self.read_committed).await?;
+            self.next.extend(cursor.next);
+            self.end.extend(cursor.end);
+        }
+        Ok(self)
     }
 
     fn progress(&self) -> Option<Progress> {
@@ -310,7 +337,7 @@ async fn scan(call: &Call, mut request: ReadRequest) -> Result<Response> {
     let limit = request.limit.unwrap_or(DEFAULT_RECORDS).clamp(1, MAX_RECORDS);
     let mut page = Page::new(match request.cursor.take() {
         Some(cursor) if cursor.topic != topic => return Err(invalid("the cursor belongs to another topic")),
-        Some(cursor) => cursor,
+        Some(cursor) => cursor.with_new_partitions(admin).await?,
         None => PageCursor::seek(admin, topic, &request, limit).await?,
     });
     let ends_at_time = page.cursor.range.as_ref().is_some_and(|range| range.times.until.is_some());

@@ -5,13 +5,13 @@ use goatq_admin::ErrorKind;
 use goatq_admin::acls::AclFilter;
 use goatq_admin::configs::Resource;
 use goatq_admin::offsets::Position;
-use goatq_admin::reset::TopicSelection;
+use goatq_admin::reset::{PartitionOffsets, TopicSelection};
 use goatq_admin::users::ScramMechanism;
 use goatq_protocol::Uuid;
 use serde::Deserialize;
 
 use super::call::{Call, invalid, json};
-use super::{API_PREFIX, SEARCH_ROUTE, produce, queues, records, rights, schemas, summaries};
+use super::{API_PREFIX, SEARCH_ROUTE, changes, produce, queues, records, rights, schemas, summaries};
 use crate::server::http::error::{HttpError, Result};
 
 /// The iteration counts that brokers accept. They are checked here because this node does the hashing.
@@ -25,26 +25,12 @@ struct PartitionCount {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Undelete {
-    name: String,
-    #[serde(default)]
-    force: bool,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Reassign {
-    partition: i32,
-    #[serde(default)]
-    replicas: Vec<i32>,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
 struct Reset {
     #[serde(default)]
     topics: Vec<TopicSelection>,
-    position: Position,
+    position: Option<Position>,
+    /// The offsets of a preview, in place of the fields above.
+    offsets: Option<PartitionOffsets>,
     #[serde(default)]
     dry_run: bool,
 }
@@ -55,11 +41,15 @@ struct NewPassword {
     password: String,
     mechanisms: Option<Vec<ScramMechanism>>,
     iterations: Option<i32>,
+    /// Whether to fail if the user exists.
+    #[serde(default)]
+    is_new: bool,
 }
 
 pub(super) async fn dispatch(method: &str, route: &str, call: &Call) -> Result<Response> {
     let admin = &call.admin;
     let name = || call.parameter("name");
+    changes::check_dry_run(method, route, call)?;
     match (method, route) {
         ("POST", "rights") => rights::check(call),
         ("GET", "cluster") => json(summaries::cluster(admin).await),
@@ -68,18 +58,15 @@ pub(super) async fn dispatch(method: &str, route: &str, call: &Call) -> Result<R
         ("GET", "log-dirs") => json(admin.log_dirs(false).await),
         ("GET", "doctor") => json(admin.doctor().await),
         ("GET", "configs") => json(admin.configs(&resource(call)?).await),
-        ("PATCH", "configs") => json(admin.alter_configs(&resource(call)?, &call.body()?).await),
+        ("PATCH", "configs") => changes::configure(call, resource(call)?).await,
         ("GET", "topics") => json(admin.list_topics().await),
         ("GET", "record-counts") => json(admin.record_counts().await),
-        ("POST", "topics") => json(admin.create_topic(&call.body()?).await),
+        ("POST", "topics") => changes::create_topic(call).await,
         ("GET", "topic") => json(admin.describe_topic(name()?).await),
         ("PATCH", "topic") => json(admin.add_partitions(name()?, call.body::<PartitionCount>()?.partitions).await),
-        ("DELETE", "topic") => json(admin.delete_topic(name()?).await),
+        ("DELETE", "topic") => changes::delete_topic(call).await,
         ("GET", "deleted-topics") => json(admin.deleted_topics().await),
-        ("POST", "deleted-topic/undelete") => {
-            let Undelete { name, force } = call.body()?;
-            json(admin.undelete_topic(topic_id(call)?, &name, force).await)
-        }
+        ("POST", "deleted-topic/undelete") => changes::undelete_topic(call, topic_id(call)?).await,
         ("DELETE", "deleted-topic") => json(admin.purge_topic(topic_id(call)?).await),
         ("POST", "records") => produce::produce(call).await,
         ("POST", "records/resend") => produce::resend(call).await,
@@ -103,18 +90,14 @@ pub(super) async fn dispatch(method: &str, route: &str, call: &Call) -> Result<R
         ("GET", "queue/dead-letters") => queues::dead_letters(call).await,
         ("POST", "queue/redrive") => queues::redrive(call).await,
         ("GET", "mirrors") => json(admin.mirrors().await),
-        ("GET", "reassignments") => json(admin.reassignments().await),
-        ("POST" | "DELETE", "reassignments") => {
-            let Reassign { partition, replicas } = call.body()?;
-            let target = (partition, (method == "POST").then_some(replicas));
-            json(admin.reassign(call.parameter("topic")?, &[target]).await)
-        }
+        ("GET", "reassignments") => json(admin.move_progress().await),
+        ("POST" | "DELETE", "reassignments") => changes::reassign(call, method == "DELETE").await,
         ("GET", "users") => json(admin.users().await),
         ("PUT", "user") => set_password(call).await,
-        ("DELETE", "user") => json(admin.delete_user(name()?).await),
+        ("DELETE", "user") => changes::delete_user(call).await,
         ("GET", "quotas") => json(admin.quotas().await),
         ("GET", "acls") => json(admin.acls(&AclFilter::default()).await),
-        ("POST", "acls") => json(admin.create_acls(&call.body::<Vec<_>>()?).await),
+        ("POST", "acls") => changes::create_acls(call).await,
         ("DELETE", "acls") => json(admin.delete_acls(&call.body::<Vec<_>>()?).await),
         _ => Err(HttpError::new(ErrorKind::NotFound, format!("there is no route {method} {API_PREFIX}{route}"))),
     }
@@ -125,16 +108,24 @@ fn topic_id(call: &Call) -> Result<Uuid> {
 }
 
 fn resource(call: &Call) -> Result<Resource> {
-    match (call.query.get("topic"), call.query.get("broker").map(|id| id.parse())) {
-        (Some(topic), None) => Ok(Resource::Topic(topic.clone())),
-        (None, Some(Ok(id))) => Ok(Resource::Broker(id)),
-        _ => Err(invalid("give either topic=NAME or broker=ID as a query parameter")),
+    match (call.query.get("topic"), call.query.get("broker").map(|id| id.parse()), call.flag("cluster")?) {
+        (Some(topic), None, false) => Ok(Resource::Topic(topic.clone())),
+        (None, Some(Ok(id)), false) => Ok(Resource::Broker(id)),
+        (None, None, true) => Ok(Resource::Cluster),
+        _ => Err(invalid("give one of topic=NAME, broker=ID and cluster=true as a query parameter")),
     }
 }
 
 async fn reset_offsets(call: &Call) -> Result<Response> {
-    let Reset { topics, position, dry_run } = call.body()?;
-    let plan = call.admin.plan_reset(call.parameter("name")?, &topics, position).await?;
+    let Reset { topics, position, offsets, dry_run } = call.body()?;
+    let group = call.parameter("name")?;
+    let plan = match (position, offsets) {
+        (Some(position), None) => call.admin.plan_reset(group, &topics, position).await?,
+        (None, Some(offsets)) if topics.is_empty() && !offsets.is_empty() => {
+            call.admin.plan_reset_to(group, &offsets).await?
+        }
+        _ => return Err(invalid("give either a position, with any topics, or offsets")),
+    };
     if !dry_run {
         call.admin.apply_reset(&plan).await?;
     }
@@ -142,12 +133,16 @@ async fn reset_offsets(call: &Call) -> Result<Response> {
 }
 
 async fn set_password(call: &Call) -> Result<Response> {
-    let NewPassword { password, mechanisms, iterations } = call.body()?;
+    let NewPassword { password, mechanisms, iterations, is_new } = call.body()?;
     let (min, max) = SCRAM_ITERATIONS.into_inner();
     let iterations = iterations.unwrap_or(min);
     if !SCRAM_ITERATIONS.contains(&iterations) {
         return Err(invalid(format!("iterations is {iterations}; it must be from {min} to {max}")));
     }
     let mechanisms = mechanisms.as_deref().unwrap_or(&ScramMechanism::ALL);
-    json(call.admin.set_password(call.parameter("name")?, &password, mechanisms, iterations).await)
+    let name = call.parameter("name")?;
+    if is_new && call.admin.users().await?.iter().any(|user| user.name == name) {
+        return Err(HttpError::new(ErrorKind::AlreadyExists, format!("user {name} already exists")));
+    }
+    json(call.admin.set_password(name, &password, mechanisms, iterations).await)
 }

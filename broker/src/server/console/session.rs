@@ -26,6 +26,7 @@ pub(super) async fn handle(visitor: &Visitor<'_>, request: &Parts, body: Body) -
         _ => return Err(invalid("use GET, POST or DELETE")),
     };
     let session = json!({
+        "has_quorum": principal.is_some().then(|| visitor.node.controller.quorum_problem().is_none()),
         "principal": principal,
         "methods": visitor.methods().unwrap_or_default(),
         "node": visitor.node.id,

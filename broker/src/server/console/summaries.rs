@@ -23,6 +23,8 @@ pub(super) struct ClusterSummary {
 struct BrokerSummary {
     #[serde(flatten)]
     broker: Broker,
+    /// Whether it has just responded. Without a quorum, nothing fences a broker that is down.
+    responds: bool,
     leaders: usize,
     replicas: usize,
 }
@@ -48,13 +50,17 @@ pub(super) struct GroupSummary {
 pub(super) async fn cluster(admin: &Admin) -> Result<ClusterSummary> {
     let cluster = admin.cluster().await?;
     let topics = admin.topics(None).await?;
-    let empty = |broker: Broker| (broker.id, BrokerSummary { broker, leaders: 0, replicas: 0 });
-    let mut brokers: BTreeMap<_, _> = cluster.brokers.into_iter().map(empty).collect();
+    let empty = async |broker: Broker| {
+        let responds = !broker.fenced && admin.responds(broker.id).await;
+        (broker.id, BrokerSummary { broker, responds, leaders: 0, replicas: 0 })
+    };
+    let mut brokers = BTreeMap::from_iter(join_all(cluster.brokers.into_iter().map(empty)).await);
     let mut summary = ClusterSummary { id: cluster.id, topics: topics.len(), ..Default::default() };
     for partition in topics.iter().flat_map(|topic| &topic.partitions) {
         summary.partitions += 1;
-        summary.offline += usize::from(partition.leader.is_none());
-        summary.under_replicated += usize::from(partition.is_under_replicated());
+        let is_down = |id: &i32| brokers.get(id).is_none_or(|broker| !broker.responds);
+        summary.offline += usize::from(partition.leader.as_ref().is_none_or(is_down));
+        summary.under_replicated += usize::from(partition.is_under_replicated() || partition.isr.iter().any(is_down));
         for id in &partition.replicas {
             let Some(broker) = brokers.get_mut(id) else { continue };
             broker.replicas += 1;

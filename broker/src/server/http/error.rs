@@ -54,7 +54,7 @@ impl IntoResponse for HttpError {
     }
 }
 
-fn status(kind: ErrorKind) -> StatusCode {
+pub(in crate::server) fn status(kind: ErrorKind) -> StatusCode {
     match kind {
         ErrorKind::Invalid => StatusCode::BAD_REQUEST,
         ErrorKind::Unauthenticated => StatusCode::UNAUTHORIZED,

@@ -157,8 +157,9 @@ impl View {
     }
 
     fn sum_gauges(&self, encoder: &mut DescriptorEncoder<'_>, watermarks: &Watermarks<'_>) -> fmt::Result {
-        let mut sums: Vec<_> =
-            self.groups.iter().map(|group| (group.group.as_str(), self.sums(group, watermarks))).collect();
+        // A group without committed offsets, such as a queue, has no lag of 0.
+        let groups = self.groups.iter().filter(|group| !group.offsets.is_empty());
+        let mut sums: Vec<_> = groups.map(|group| (group.group.as_str(), self.sums(group, watermarks))).collect();
         let name = "goatq_consumergroup_lag_unknown_partitions";
         let mut metric = Metric::gauge(encoder, name, "Partitions of the group whose high watermark is unavailable.")?;
         for (group, sums) in &sums {

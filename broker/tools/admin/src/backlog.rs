@@ -46,11 +46,11 @@ impl Admin {
         .await
     }
 
-    /// Finishes the records of a topic that no worker of the queue holds. Returns their number.
-    pub(crate) async fn purge_queue(&self, group: &str, topic: &str) -> Result<i64> {
+    /// Finishes the records of a topic that no worker of the queue holds. Returns their number for each partition.
+    pub(crate) async fn purge_queue(&self, group: &str, topic: &str) -> Result<Vec<Result<i64>>> {
         let partitions = stream::iter(self.topic(topic).await?.indexes());
         let purges = partitions.map(|partition| self.ask_leader(request(PURGE, group, topic, partition)));
-        purges.buffer_unordered(PARALLEL).try_fold(0, async |total, purged| Ok(total + purged.records)).await
+        Ok(purges.buffered(PARALLEL).map_ok(|purged| purged.records).collect().await)
     }
 
     /// Returns what `changes` to group and topic configs would remove from the partitions.

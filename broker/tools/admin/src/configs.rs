@@ -50,6 +50,17 @@ impl ConfigOperation {
     }
 }
 
+impl std::fmt::Display for Resource {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Topic(name) => write!(f, "topic {name}"),
+            Self::Broker(id) => write!(f, "broker {id}"),
+            Self::Cluster => f.write_str("the cluster"),
+            Self::Group(name) => write!(f, "group {name}"),
+        }
+    }
+}
+
 impl Resource {
     /// Returns Kafka's resource type and name.
     fn to_wire(&self) -> (i8, ByteString) {
@@ -102,6 +113,18 @@ pub(crate) fn entries(result: &DescribeConfigsResult) -> Result<Vec<ConfigEntry>
 /// Returns the parsed value of a key.
 pub fn value_of<T: std::str::FromStr>(entries: &[ConfigEntry], key: &str) -> Option<T> {
     entries.iter().find(|entry| entry.name == key)?.value.as_ref()?.parse().ok()
+}
+
+/// Returns the value of the first synonym that has one, in a form that equal values share.
+pub(crate) fn topic_default(entries: &[ConfigEntry], synonyms: &[(&str, i64)]) -> Option<String> {
+    let (text, factor) =
+        synonyms.iter().find_map(|(name, factor)| Some((value_of::<String>(entries, name)?, *factor)))?;
+    if let Ok(number) = text.parse::<i64>() {
+        return Some(number.saturating_mul(factor).max(-1).to_string());
+    }
+    let mut items: Vec<_> = text.split(',').collect();
+    items.sort_unstable();
+    Some(items.join(","))
 }
 
 /// Returns a topic's `min.insync.replicas`, or what its durability needs of this many replicas if that is more.

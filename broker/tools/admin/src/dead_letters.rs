@@ -14,10 +14,12 @@ use crate::configs::{Resource, value_of};
 use crate::consume::{ConsumedRecord, Cursor, FetchLimits, Outcomes, Uncommitted};
 use crate::offsets::Position;
 use crate::redrive::{History, Origin, Selection, Totals};
-use crate::{Admin, AdminError, ErrorKind, Result};
+use crate::{Admin, AdminError, ErrorKind, Result, count};
 
 /// The offsets that a page covers, over all partitions of the dead-letter topic.
 const PAGE_OFFSETS: i64 = 200;
+/// The same for a search, whose pages have few matches.
+const SEARCH_OFFSETS: i64 = 2_000;
 /// Keys and values in a page are truncated to this length.
 const PREVIEW_BYTES: usize = 300;
 /// The most dead letters that one call redrives.
@@ -81,6 +83,27 @@ impl Admin {
 
     /// Returns the queue's latest dead letters below the offset `before`, or below the end.
     pub async fn dead_letters(&self, queue: &str, before: Option<i64>) -> Result<DeadLetterPage> {
+        self.read_letters(queue, before, PAGE_OFFSETS, async |_| true).await
+    }
+
+    /// Like [`Self::dead_letters`], for those that match with their whole key, value and headers. A page may be empty
+    /// although older letters match.
+    pub async fn search_dead_letters(
+        &self,
+        queue: &str,
+        before: Option<i64>,
+        matches: impl AsyncFn(&ConsumedRecord) -> bool,
+    ) -> Result<DeadLetterPage> {
+        self.read_letters(queue, before, SEARCH_OFFSETS, matches).await
+    }
+
+    async fn read_letters(
+        &self,
+        queue: &str,
+        before: Option<i64>,
+        offsets: i64,
+        matches: impl AsyncFn(&ConsumedRecord) -> bool,
+    ) -> Result<DeadLetterPage> {
         let topic = self.topic(&self.dead_letter_topic(queue).await?).await?;
         let history = match History::open(self, &topic, queue, &Selection::default(), true).await {
             Err(error) if error.kind == ErrorKind::Denied => None,
@@ -88,7 +111,7 @@ impl Admin {
         };
         let mut cursor = self.seek(&topic.name, &[], Position::Start, false).await?;
         let top = before.or(cursor.end.values().copied().max()).unwrap_or(0);
-        let bottom = top.saturating_sub((PAGE_OFFSETS / cursor.next.len().max(1) as i64).max(1));
+        let bottom = top.saturating_sub((offsets / cursor.next.len().max(1) as i64).max(1));
         let older = cursor.next.values().any(|start| *start < bottom).then_some(bottom);
         cursor.next.values_mut().for_each(|next| *next = bottom.max(*next));
         let ends = cursor.end.clone();
@@ -103,6 +126,7 @@ impl Admin {
             for record in self.fetch(&mut cursor, LIMITS).await? {
                 if record.offset < top
                     && let Some(origin) = Origin::of(&record, queue)
+                    && matches(&record).await
                 {
                     origins.push(origin);
                     letters.push(DeadLetter {
@@ -190,7 +214,11 @@ impl Admin {
         for (id, selection) in chosen.iter().zip(selections) {
             let mut redrive = self.redrive(queue, None, &selection, false).await?;
             redrive.restrict_to(id.partition, id.offset);
-            while redrive.step(1, now_ms).await? {}
+            let partly = |error: AdminError| match totals.sent {
+                0 => error,
+                sent => error.about(format_args!("sent {}, but not all", count(sent, "job"))),
+            };
+            while redrive.step(1, now_ms).await.map_err(partly)? {}
             totals.sent += redrive.totals.sent;
             totals.unavailable += redrive.totals.unavailable;
         }

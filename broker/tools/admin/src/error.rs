@@ -8,6 +8,7 @@ use serde::{Serialize, Serializer};
 pub type Result<T, E = AdminError> = std::result::Result<T, E>;
 
 const CLUSTER_DENIAL: &str = "permission denied; this user needs an ACL on the cluster";
+const GROUP_DENIAL: &str = "permission denied; this user needs an ACL on the group";
 const TOPIC_DENIAL: &str = "permission denied; this user needs an ACL on the topic";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -52,16 +53,20 @@ impl AdminError {
     }
 
     /// Adds the operation to a denial on the cluster, unless the broker has named one.
-    pub(crate) fn needing(mut self, operation: &str) -> Self {
-        if self.message.ends_with(CLUSTER_DENIAL) {
-            self.message = format!("{} that allows {operation}", self.message);
-        }
-        self
+    pub(crate) fn needing(self, operation: &str) -> Self {
+        self.naming(CLUSTER_DENIAL, operation)
     }
 
-    /// Like [`Self::needing`], for a denial on a topic.
-    fn needing_on_topic(mut self, operation: &str) -> Self {
-        if self.message.ends_with(TOPIC_DENIAL) {
+    fn needing_on_topic(self, operation: &str) -> Self {
+        self.naming(TOPIC_DENIAL, operation)
+    }
+
+    pub(crate) fn needing_on_group(self, operation: &str) -> Self {
+        self.naming(GROUP_DENIAL, operation)
+    }
+
+    fn naming(mut self, denial: &str, operation: &str) -> Self {
+        if self.message.ends_with(denial) {
             self.message = format!("{} that allows {operation}", self.message);
         }
         self
@@ -93,9 +98,11 @@ impl AdminError {
             | ApiKey::RemoveRaftVoter
             | ApiKey::UnregisterBroker
             | ApiKey::UpdateFeatures => self.needing("Alter"),
-            ApiKey::DescribeClientQuotas | ApiKey::DescribeConfigs => self.needing("DescribeConfigs"),
+            ApiKey::DescribeClientQuotas | ApiKey::DescribeConfigs => {
+                self.needing("DescribeConfigs").needing_on_group("DescribeConfigs")
+            }
             ApiKey::AlterClientQuotas | ApiKey::IncrementalAlterConfigs => {
-                self.needing("AlterConfigs").needing_on_topic("AlterConfigs")
+                self.needing("AlterConfigs").needing_on_topic("AlterConfigs").needing_on_group("AlterConfigs")
             }
             ApiKey::CreateTopics => self.needing_on_topic("Create"),
             ApiKey::CreatePartitions => self.needing_on_topic("Alter"),
@@ -129,7 +136,7 @@ impl From<ErrorCode> for AdminError {
         use ErrorKind::{AlreadyExists, Conflict, Denied, Failed, Invalid, NotFound};
         let (kind, message) = match code {
             Code::TopicAuthorizationFailed => (Denied, TOPIC_DENIAL),
-            Code::GroupAuthorizationFailed => (Denied, "permission denied; this user needs an ACL on the group"),
+            Code::GroupAuthorizationFailed => (Denied, GROUP_DENIAL),
             Code::ClusterAuthorizationFailed => (Denied, CLUSTER_DENIAL),
             Code::TransactionalIdAuthorizationFailed => (Denied, "permission denied on the transactional id"),
             Code::UnknownTopicOrPartition

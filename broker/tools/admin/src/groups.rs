@@ -185,7 +185,8 @@ impl Admin {
         let request = FindCoordinatorRequest { coordinator_keys, ..Default::default() };
         let mut brokers = BTreeSet::new();
         for found in self.look_up(&request, 4).await?.coordinators {
-            check(found.error_code, None).map_err(|error| error.about(format_args!("group {}", found.key)))?;
+            check(found.error_code, None)
+                .map_err(|error| error.needing_on_group("Describe").about(format_args!("group {}", found.key)))?;
             brokers.insert(found.node_id);
         }
         Ok(brokers.into_iter().collect())
@@ -319,7 +320,7 @@ impl Admin {
             let code = single(response.results)?.error_code;
             let checked = match code == ErrorCode::NonEmptyGroup.code() && self.is_idle_share_group(name).await {
                 true => Err(AdminError::new(ErrorKind::Conflict, IS_QUEUE)),
-                false => check(code, None),
+                false => check(code, None).map_err(|error| error.needing_on_group("Delete")),
             };
             checked.map_err(|error| error.about(format_args!("group {name}")))
         })

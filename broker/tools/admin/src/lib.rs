@@ -23,6 +23,7 @@ mod mirrors;
 pub mod offsets;
 pub mod peek;
 pub mod placement;
+pub mod plan;
 pub mod produce;
 pub mod queue_setup;
 pub mod queue_summaries;
@@ -40,7 +41,7 @@ mod tiering;
 pub mod topics;
 pub mod transactional_ids;
 pub(crate) mod transactions;
-mod undelete;
+pub mod undelete;
 pub mod unsynced;
 pub mod users;
 pub mod worker;
@@ -68,4 +69,15 @@ fn single<T>(results: Vec<T>) -> Result<T> {
 /// Formats `1 topic` or `2 topics`.
 pub fn count(number: impl std::fmt::Display, noun: &str) -> String {
     format!("{number} {noun}{}", if number.to_string() == "1" { "" } else { "s" })
+}
+
+/// Formats a number of bytes, as in `1.5 GiB`.
+pub fn size(bytes: u64) -> String {
+    match bytes.max(1).ilog(1024) {
+        0 => format!("{bytes} B"),
+        power => {
+            let unit = ["KiB", "MiB", "GiB", "TiB", "PiB", "EiB"][power as usize - 1];
+            format!("{:.1} {unit}", bytes as f64 / 1024_u64.pow(power) as f64)
+        }
+    }
 }

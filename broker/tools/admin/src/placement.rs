@@ -56,18 +56,6 @@ impl Admin {
         Ok(counts)
     }
 
-    /// Estimates how much the new replicas of these reassignments still lack.
-    pub async fn bytes_to_copy(&self, moves: &[Reassignment]) -> Result<u64> {
-        let dirs = self.log_dirs(true).await?;
-        let sizes = partition_sizes(&dirs);
-        let mut copied = BTreeMap::new();
-        for dir in &dirs {
-            copied.extend(dir.replicas.iter().map(|it| ((dir.broker, (it.topic.as_str(), it.partition)), it.bytes)));
-        }
-        let added = moves.iter().flat_map(|it| it.adding.iter().map(|id| (*id, (it.topic.as_str(), it.partition))));
-        Ok(added.map(|(id, key)| sizes.get(&key).unwrap_or(&0) - copied.get(&(id, key)).unwrap_or(&0)).sum())
-    }
-
     /// Returns the brokers that get no replicas.
     pub async fn drained(&self) -> Result<BTreeSet<i32>> {
         self.listed_brokers(DRAIN).await

@@ -78,6 +78,8 @@ pub struct Producer<'a> {
     /// The indexes of the records that the last call of [`Self::send`] left out, with the reasons.
     pub(crate) skipped: BTreeMap<usize, String>,
     refused: Option<usize>,
+    /// Where each record of the last call of [`Self::send`] is known to be.
+    written: Vec<Option<Produced>>,
 }
 
 /// The unacknowledged records of one partition, as indexes into the caller's records.
@@ -132,15 +134,17 @@ impl Admin {
             skips_invalid: false,
             skipped: BTreeMap::new(),
             refused: None,
+            written: Vec::new(),
         })
     }
 }
 
 impl Producer<'_> {
-    /// Writes the records and returns where each went. After an error, some may have been written and the producer
-    /// must not be used again. The caller bounds the size of `records`.
+    /// Writes the records and returns where each went. After an error, [some may have been written](Self::written), and
+    /// the producer must not be used again. The caller bounds the size of `records`.
     pub async fn send(&mut self, records: &[NewRecord]) -> Result<Vec<Produced>> {
         self.skipped.clear();
+        self.written = vec![None; records.len()];
         let mut queues: BTreeMap<i32, Queue> = BTreeMap::new();
         for (index, record) in records.iter().enumerate() {
             let queue = queues.entry(self.partition_for(record)?).or_default();
@@ -148,13 +152,12 @@ impl Producer<'_> {
             queue.indexes.push(index);
             queue.batch_length += 1;
         }
-        let mut produced = vec![Produced::default(); records.len()];
         let mut backoff = self.admin.backoff();
         while !queues.is_empty() {
             let mut failure = None;
             for result in self.send_batches(records, &queues, &mut failure).await? {
                 let Some(queue) = queues.get_mut(&result.index) else { continue };
-                if let Err(error) = self.complete(queue, &result, &mut produced) {
+                if let Err(error) = self.complete(queue, &result) {
                     failure = Some(error);
                 }
             }
@@ -164,7 +167,12 @@ impl Producer<'_> {
                 self.topic = self.admin.topic(&self.topic.name).await?;
             }
         }
-        Ok(produced)
+        Ok(self.written.iter().map(|produced| produced.unwrap_or_default()).collect())
+    }
+
+    /// After [`Self::send`] has failed, returns where each acknowledged record went.
+    pub fn written(&self) -> &[Option<Produced>] {
+        &self.written
     }
 
     /// After [`Self::send`] has failed with `error`, returns the index of the record that the broker blames.
@@ -253,12 +261,7 @@ impl Producer<'_> {
     }
 
     /// Removes an acknowledged batch from its queue, or halves or compresses a batch that is too large for the topic.
-    fn complete(
-        &mut self,
-        queue: &mut Queue,
-        result: &PartitionProduceResponse,
-        produced: &mut [Produced],
-    ) -> Result<()> {
+    fn complete(&mut self, queue: &mut Queue, result: &PartitionProduceResponse) -> Result<()> {
         let code = ErrorCode::from_code(result.error_code);
         let is_too_large = matches!(code, Some(ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge));
         if is_too_large && queue.batch_length > 1 {
@@ -280,7 +283,8 @@ impl Producer<'_> {
         check_partition(&self.topic.name, result.index, result.error_code, reason.or(result.error_message.as_deref()))
             .map_err(on_topic("Write"))?;
         for (index, delta) in queue.indexes.drain(..queue.batch_length).zip(0..) {
-            produced[index] = Produced { partition: result.index, offset: result.base_offset.saturating_add(delta) };
+            self.written[index] =
+                Some(Produced { partition: result.index, offset: result.base_offset.saturating_add(delta) });
         }
         let sequence = self.sequences.entry(result.index).or_default();
         *sequence = add_sequence(*sequence, queue.batch_length as i32);

@@ -40,9 +40,14 @@ pub async fn purge(admin: &Admin, operator: &dyn Operator, queue: &str) -> anyho
     let summary = admin.describe_queue(queue).await?.summary;
     let waiting = count(summary.depth - summary.in_flight, "waiting job");
     operator.confirm(&format!("Discard the {waiting} of queue {queue}, without dead letters?"))?;
-    let mut purged = 0;
+    let mut results = Vec::new();
     for topic in &summary.topics {
-        purged += admin.purge_queue(queue, topic).await?;
+        results.extend(admin.purge_queue(queue, topic).await.unwrap_or_else(|error| vec![Err(error)]));
     }
-    Ok(purged)
+    let purged = results.iter().flatten().sum();
+    match results.into_iter().find_map(Result::err) {
+        None => Ok(purged),
+        Some(error) if purged == 0 => Err(error.into()),
+        Some(error) => Err(error.about(format_args!("purged {}, but not all", count(purged, "job"))).into()),
+    }
 }

@@ -32,6 +32,9 @@ pub struct QueueDetail {
     pub partitions: Vec<QueuePartition>,
     /// What is set on the group and its topics, as far as the user may see it.
     pub configs: Vec<QueueConfig>,
+    /// Why `configs` lacks those of the group or of a topic.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub hidden_configs: Vec<String>,
 }
 
 #[derive(Debug, Serialize)]
@@ -81,7 +84,7 @@ impl Admin {
             match group.listing.group_type {
                 GroupType::Share => Ok(group),
                 other => {
-                    let message = format!("{name} is a {other} group, and only a share group can be a queue");
+                    let message = format!("group {name} is a {other} group, and only a share group can be a queue");
                     Err(AdminError::new(ErrorKind::Conflict, message))
                 }
             }
@@ -146,10 +149,16 @@ impl Admin {
             let group = self.share_group(name).await?;
             let partitions = queues::describe(self, Some(name)).await?;
             let mut configs = Vec::new();
+            let mut hidden_configs = Vec::new();
             for topic in [None].into_iter().chain(group.topics().into_iter().map(Some)) {
                 let resource = topic.clone().map_or_else(|| Resource::Group(name.to_owned()), Resource::Topic);
                 let entries = match self.configs(&resource).await {
-                    Err(error) if matches!(error.kind, ErrorKind::Denied | ErrorKind::NotFound) => continue,
+                    Err(error) if error.kind == ErrorKind::NotFound => continue,
+                    Err(error) if error.kind == ErrorKind::Denied => {
+                        hidden_configs
+                            .push(format!("To see the configs of {resource}, you need DescribeConfigs on it."));
+                        continue;
+                    }
                     entries => entries?,
                 };
                 let set = entries.into_iter().filter(|entry| matches!(entry.source, "group" | "topic"));
@@ -159,7 +168,7 @@ impl Admin {
                     value,
                 }));
             }
-            Ok(QueueDetail { summary: QueueSummary::new(&group, &partitions), partitions, configs })
+            Ok(QueueDetail { summary: QueueSummary::new(&group, &partitions), partitions, configs, hidden_configs })
         })
     }
 }

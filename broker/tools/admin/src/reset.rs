@@ -179,6 +179,7 @@ impl Admin {
                 Ok(())
             })
             .await
+            .map_err(|error| error.needing_on_group("Read"))
         })
     }
 }

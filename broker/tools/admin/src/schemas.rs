@@ -89,6 +89,18 @@ pub struct Verdict {
     pub is_compatible: bool,
     #[serde(default, rename(deserialize = "messages"))]
     pub reasons: Vec<String>,
+    /// Whether the schema cannot be parsed, which is the reason then.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_invalid: bool,
+}
+
+/// The result of a registration.
+#[derive(Debug, Serialize)]
+pub struct Registered {
+    #[serde(flatten)]
+    pub registration: Registration,
+    /// Says what has happened, which may be nothing.
+    pub summary: String,
 }
 
 /// A setting of the registry, which each subject may override.
@@ -184,15 +196,21 @@ impl Admin {
     }
 
     /// Adds a version, unless the subject has this schema already.
-    pub async fn register_schema(
-        &self,
-        subject: &str,
-        definition: &Definition,
-        normalize: bool,
-    ) -> Result<Registration> {
+    pub async fn register_schema(&self, subject: &str, definition: &Definition, normalize: bool) -> Result<Registered> {
+        // A user who may only write learns nothing of the other versions.
+        let known = self.subject_versions(subject, false).await.unwrap_or_default();
         let target = format!("{}/versions?normalize={normalize}", subject_path(subject));
-        let registration = RegistryCall::with_body("POST", target, &definition.request_body()).send(self).await?;
-        Ok(Registration { subject: Some(subject.to_owned()), ..registration })
+        let stored: Registration =
+            RegistryCall::with_body("POST", target, &definition.request_body()).send(self).await?;
+        let version = stored.version.map(|version| format!("version {version} of ")).unwrap_or_default();
+        let id = stored.id.map(|id| format!(", with id {id}")).unwrap_or_default();
+        let summary = match known.last() {
+            Some(latest) if stored.version.is_some_and(|version| known.contains(&version)) => {
+                format!("Nothing has changed. This is {version}{subject}{id}, and the latest version stays {latest}.")
+            }
+            _ => format!("Registered as {version}{subject}{id}."),
+        };
+        Ok(Registered { registration: Registration { subject: Some(subject.to_owned()), ..stored }, summary })
     }
 
     /// Checks a schema against one version, or else against those that the subject's level requires.
@@ -204,9 +222,16 @@ impl Admin {
         normalize: bool,
     ) -> Result<Verdict> {
         let version = version.map(|version| format!("/{version}")).unwrap_or_default();
-        let target =
-            format!("/compatibility{}/versions{version}?verbose=true&normalize={normalize}", subject_path(subject));
-        RegistryCall::with_body("POST", target, &definition.request_body()).send(self).await
+        let check = |is_verbose: bool| {
+            let path = subject_path(subject);
+            let target = format!("/compatibility{path}/versions{version}?verbose={is_verbose}&normalize={normalize}");
+            RegistryCall::with_body("POST", target, &definition.request_body())
+        };
+        let verdict: Verdict = check(true).send(self).await?;
+        // Only the short form tells an invalid schema from an incompatible one.
+        let is_invalid = !verdict.is_compatible
+            && check(false).send::<Verdict>(self).await.is_err_and(|error| error.kind == ErrorKind::Invalid);
+        Ok(Verdict { is_invalid, ..verdict })
     }
 
     /// Deletes a subject, or one of its versions. A permanent deletion includes the soft one that must precede it.

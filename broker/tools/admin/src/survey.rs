@@ -81,6 +81,11 @@ impl Admin {
         serde_json::from_slice(&response.activity).map_err(malformed)
     }
 
+    /// Returns whether a broker responds. The metadata cannot tell while there is no quorum. This needs no rights.
+    pub async fn responds(&self, id: i32) -> bool {
+        self.query(id, &DescribeClusterRequest::default(), 0, ACTIVITY_TIMEOUT).await.is_ok()
+    }
+
     async fn contact_new_brokers(&self, cluster: &Cluster, contacts: &mut BTreeMap<i32, Contact>) {
         let new = cluster.brokers.iter().map(|broker| broker.id).filter(|id| !contacts.contains_key(id));
         let new: Vec<_> = new.map(|id| async move { (id, self.contact(id, &cluster.id).await) }).collect();

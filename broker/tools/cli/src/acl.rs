@@ -13,12 +13,9 @@ use super::schema::subject_name;
 use super::table::{Table, count};
 use goatq_admin::Admin;
 use goatq_admin::acls::{Acl, AclFilter, Operation, PatternType, Permission, ResourceType};
+use goatq_admin::plan::{self, Plan};
 
 const CLUSTER_NAME: &str = "kafka-cluster";
-const SUBJECT_OPERATIONS: [Operation; 7] = {
-    use Operation::{All, AlterConfigs, Delete, Describe, DescribeConfigs, Read, Write};
-    [All, Read, Write, Delete, Describe, DescribeConfigs, AlterConfigs]
-};
 
 #[derive(Debug, Subcommand)]
 pub enum AclCommand {
@@ -27,7 +24,13 @@ pub enum AclCommand {
     List(Selection),
     /// Create an ACL for each combination of principal, host, resource and operation.
     #[command(alias = "add")]
-    Create(Selection),
+    Create {
+        #[command(flatten)]
+        selection: Selection,
+        /// Print the changes and their warnings, without making them.
+        #[arg(long)]
+        dry_run: bool,
+    },
     /// Delete the ACLs that match the flags.
     #[command(aliases = ["rm", "remove"])]
     Delete(Selection),
@@ -83,36 +86,11 @@ pub struct Selection {
 }
 
 fn principal(text: &str) -> Result<String, Infallible> {
-    Ok(match text.split_once(':') {
-        Some((kind, name)) if kind.eq_ignore_ascii_case("user") => format!("User:{name}"),
-        Some((kind, _)) if !kind.contains('=') => text.to_owned(),
-        _ => format!("User:{text}"),
-    })
+    Ok(plan::principal(text))
 }
 
 fn is_subject(resource: ResourceType, name: &str) -> bool {
     resource == ResourceType::Topic && name.starts_with(SUBJECT_ACL_PREFIX)
-}
-
-/// Refuses an ACL that would have no effect.
-fn check_effective(resource: ResourceType, name: &str, operations: &[Operation]) -> anyhow::Result<()> {
-    if operations.is_empty() {
-        return Err(usage(format!("no operation for {resource} {name}; pass --operation, --producer or --consumer")));
-    }
-    let is_subject = is_subject(resource, name);
-    if resource == ResourceType::Topic && name != "*" && name.contains('*') {
-        let noun = if is_subject { "subject" } else { "topic" };
-        return Err(usage(format!(
-            "{name} matches no {noun}; for a prefix, use --resource-pattern-type prefixed without *"
-        )));
-    }
-    match operations.iter().find(|operation| is_subject && !SUBJECT_OPERATIONS.contains(operation)) {
-        Some(operation) => {
-            let known = SUBJECT_OPERATIONS.map(|operation| operation.to_string()).join(", ");
-            Err(usage(format!("subjects have no operation {operation}; use {known}")))
-        }
-        None => Ok(()),
-    }
 }
 
 impl Selection {
@@ -165,7 +143,7 @@ impl Selection {
         let any_operation = self.operation.is_empty() && !self.producer && !self.consumer;
         let mut acls = admin.acls(&AclFilter::default()).await?;
         acls.retain(|acl| {
-            (principals.is_empty() || principals.contains(&(acl.permission, &acl.principal)))
+            (principals.is_empty() || principals.contains(&(acl.permission, &plan::principal(&acl.principal))))
                 && (resources.is_empty() || resources.contains(&(acl.resource_type, acl.resource_name.clone())))
                 && (self.host.is_empty() || self.host.contains(&acl.host))
                 && self
@@ -187,7 +165,10 @@ impl Selection {
         let mut acls = BTreeSet::new();
         for (resource_type, name) in self.resources() {
             let operations = self.operations(resource_type, &name);
-            check_effective(resource_type, &name, &operations)?;
+            if operations.is_empty() {
+                let remedy = "pass --operation, --producer or --consumer";
+                return Err(usage(format!("no operation for {resource_type} {name}; {remedy}")));
+            }
             for (permission, principal) in self.principals() {
                 for host in hosts {
                     acls.extend(operations.iter().map(|&operation| Acl {
@@ -212,9 +193,12 @@ pub(crate) async fn run(admin: &Admin, args: &ClientArgs, command: &AclCommand) 
             let acls = selection.matching(admin).await?;
             args.finish(&acls, || table(&acls))
         }
-        AclCommand::Create(selection) => {
-            let acls = selection.combinations()?;
-            admin.create_acls(&acls).await?;
+        AclCommand::Create { selection, dry_run } => {
+            let (plan, acls) = Plan::create_acls(selection.combinations()?).map_err(|error| usage(error.message))?;
+            if *dry_run {
+                return args.preview(&plan);
+            }
+            plan.apply(admin).await?;
             args.finish(&acls, || table(&acls))
         }
         AclCommand::Delete(selection) if *selection == Selection::default() => {

@@ -31,6 +31,7 @@ use super::progress::{POLL_INTERVAL, Progress};
 use super::table::escape;
 use super::{exit, parse, profile, prompt};
 use goatq_admin::cluster::Broker;
+use goatq_admin::plan::Plan;
 use goatq_admin::queue_setup::Operator;
 use goatq_admin::shown::escape_overrides;
 use goatq_admin::{self as admin, Admin, AdminError, Connection, Connector, ErrorKind};
@@ -305,6 +306,26 @@ impl ClientArgs {
         self.refuse_doubtful_target()?;
         let cluster = self.target.get().map(|target| format!("Cluster {target}: ")).unwrap_or_default();
         prompt::confirm(&escape(&(cluster + question.as_ref())))
+    }
+
+    /// Names the cluster and prints a plan's warnings. It asks nothing, because a script can have a terminal too.
+    pub(crate) fn review(&self, plan: &Plan) -> anyhow::Result<()> {
+        plan.warnings.iter().for_each(|warning| warn(warning));
+        self.check_target()
+    }
+
+    /// Prints a plan instead of applying it.
+    pub(crate) fn preview(&self, plan: &Plan) -> anyhow::Result<ExitCode> {
+        plan.warnings.iter().for_each(|warning| warn(warning));
+        let lines = Vec::from_iter(plan.changes.iter().map(|change| escape(change)));
+        self.finish(plan, || if lines.is_empty() { "Nothing would change.".to_owned() } else { lines.join("\n") })
+    }
+
+    /// Returns whether this command logs in with the password of this user.
+    pub(crate) fn logs_in_as(&self, name: &str) -> bool {
+        let properties = self.resolved_properties().unwrap_or_default();
+        properties.get("sasl.username").is_some_and(|user| user == name)
+            || properties.get("sasl.jaas.config").is_some_and(|it| it.contains(&format!("username=\"{name}\"")))
     }
 
     /// Prints a command's result: `value` with `--json`, and `text` otherwise.

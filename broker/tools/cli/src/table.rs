@@ -5,6 +5,7 @@ use std::fmt::{self, Display};
 use goatq_admin::configs::ConfigEntry;
 pub use goatq_admin::count;
 pub(crate) use goatq_admin::shown::escape;
+pub(crate) use goatq_admin::size;
 use goatq_text::columns::{self, pad};
 use jiff::SignedDuration;
 
@@ -81,16 +82,6 @@ pub(crate) fn optional(value: Option<impl Display>) -> String {
 /// Formats a duration in whole seconds, such as `1m30s`.
 pub(crate) fn age(ms: Option<i64>) -> String {
     optional(ms.map(|ms| format!("{:#}", SignedDuration::from_secs(ms / 1000)).replace(' ', "")))
-}
-
-pub(crate) fn size(bytes: u64) -> String {
-    match bytes.max(1).ilog(1024) {
-        0 => format!("{bytes} B"),
-        power => {
-            let unit = ["KiB", "MiB", "GiB", "TiB", "PiB", "EiB"][power as usize - 1];
-            format!("{:.1} {unit}", bytes as f64 / 1024_u64.pow(power) as f64)
-        }
-    }
 }
 
 /// Lists the configs that are set, or all of them.

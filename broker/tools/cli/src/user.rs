@@ -12,7 +12,7 @@ use anyhow::{Context, ensure};
 use clap::{Args, Subcommand};
 use serde_json::json;
 
-use super::connect::ClientArgs;
+use super::connect::{ClientArgs, warn};
 use super::table::{Table, escape};
 use super::{exit, prompt};
 use goatq_admin::users::{ScramMechanism, User};
@@ -48,6 +48,9 @@ pub enum UserCommand {
         /// Succeed if the user does not exist.
         #[arg(long)]
         if_exists: bool,
+        /// Print the changes and their warnings, without making them.
+        #[arg(long)]
+        dry_run: bool,
     },
     #[command(flatten)]
     Key(keys::KeyCommand),
@@ -146,7 +149,10 @@ pub(crate) async fn run(admin: &Admin, args: &ClientArgs, command: &UserCommand)
             let current = admin.user(&credentials.name).await?;
             (&credentials.name, credentials.store(admin, Some(current)).await?)
         }
-        UserCommand::Delete { name, if_exists } => (name, delete(admin, args, name, *if_exists).await?),
+        UserCommand::Delete { name, dry_run: true, .. } => {
+            return args.preview(&admin.plan_user_deletion(name, args.logs_in_as(name)).await?);
+        }
+        UserCommand::Delete { name, if_exists, .. } => (name, delete(admin, args, name, *if_exists).await?),
     };
     args.finish(&json!({ "name": name, "status": status }), || match (status, escape(name)) {
         ("exists", name) => format!("User {name} already exists."),
@@ -156,12 +162,14 @@ pub(crate) async fn run(admin: &Admin, args: &ClientArgs, command: &UserCommand)
 }
 
 async fn delete(admin: &Admin, args: &ClientArgs, name: &str, if_exists: bool) -> anyhow::Result<&'static str> {
-    let missing = match admin.user(name).await {
+    let missing = match admin.plan_user_deletion(name, args.logs_in_as(name)).await {
         Err(error) if error.kind == ErrorKind::NotFound => error,
-        user => {
-            args.confirm(format!("Delete user {}?", user?.name))?;
+        plan => {
+            let plan = plan?;
+            plan.warnings.iter().for_each(|warning| warn(warning));
+            args.confirm(format!("Delete user {name}?"))?;
             // The broker revokes the user's keys.
-            admin.delete_user(name).await?;
+            plan.apply(admin).await?;
             return Ok("deleted");
         }
     };

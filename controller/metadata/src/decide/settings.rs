@@ -23,7 +23,7 @@ use crate::image::{ConfigResource, MetadataImage};
 use crate::record::MetadataRecord;
 
 /// The values of [`SETTINGS`] that a node's static configuration sets, in canonical form. A broker also reports its
-/// defaults of [`RETENTION`], and what it sets of [`STATE_MIN_ISRS`].
+/// defaults of [`RETENTION`], and what it sets of [`STATE_MIN_ISRS`] and `deleted.topic.retention.ms`.
 pub type FileSettings = BTreeMap<String, String>;
 
 /// The key under which DescribeConfigs returns the nodes' [`FileSettings`] by node id, as JSON, on request.

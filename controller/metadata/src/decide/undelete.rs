@@ -20,7 +20,7 @@ use crate::topic_name;
 /// Former names that a topic keeps.
 const MAX_FORMER_NAMES: usize = 8;
 /// The coordinators' topics, which brokers recreate at once.
-const INTERNAL_TOPICS: [&str; 3] = ["__consumer_offsets", "__transaction_state", "__share_group_state"];
+pub const INTERNAL_TOPICS: [&str; 3] = ["__consumer_offsets", "__transaction_state", "__share_group_state"];
 
 /// Deletes topics and keeps them recoverable. Internal topics and those that a mirror still copies are removed instead.
 #[derive(Debug, Clone, Serialize, Deserialize)]

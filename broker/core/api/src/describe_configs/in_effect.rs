@@ -47,7 +47,11 @@ pub(super) fn apply(entries: &mut [Described], live: &LiveConfig, image: &Metada
         derived,
         live.overruled_retention(),
     ];
-    replace(entries, values.into_iter().flatten().chain([("cluster.id", image.cluster_id.to_string())]));
+    let of_cluster = [
+        ("cluster.id", image.cluster_id.to_string()),
+        ("deleted.topic.retention.ms", live.deleted_topic_retention_ms(image).to_string()),
+    ];
+    replace(entries, values.into_iter().flatten().chain(of_cluster));
 }
 
 /// Describes a topic with these configs and this replication factor, with the defaults that follow from them.

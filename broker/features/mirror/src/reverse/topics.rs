@@ -298,7 +298,7 @@ impl Mirrors {
     }
 
     pub(super) async fn reclaim(&self, mirror_id: Uuid, plan: &Reclaiming) -> Result<(), MirrorError> {
-        let retention_ms = self.config.deleted_topic_retention_ms().max(RECOVERABLE_MS);
+        let retention_ms = self.config.deleted_topic_retention_ms(&self.applied.image()).max(RECOVERABLE_MS);
         for topics in plan.set_aside.chunks(TOPICS_PER_REQUEST) {
             let delete = DeleteTopics { topics: topics.to_vec() };
             let hidden =

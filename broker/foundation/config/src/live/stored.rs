@@ -2,14 +2,16 @@
 
 use std::sync::Arc;
 
-use goatq_metadata::decide::settings::{DURABILITY, FileSettings, RETENTION, SETTINGS, STATE_MIN_ISRS, UNSET};
-use goatq_metadata::image::MetadataImage;
+use goatq_metadata::decide::settings::{self, DURABILITY, FileSettings, RETENTION, SETTINGS, STATE_MIN_ISRS, UNSET};
+use goatq_metadata::image::{ConfigResource, MetadataImage};
 
 use super::LiveConfig;
 use crate::describe::canonical;
 use crate::key::Key;
 use crate::layers::{Dynamic, Layers};
 use crate::table;
+
+const DELETED_RETENTION: &str = "deleted.topic.retention.ms";
 
 /// Returns the topic config whose default is this key of [`RETENTION`].
 fn topic_key(name: &str) -> Option<&'static Key> {
@@ -19,7 +21,11 @@ fn topic_key(name: &str) -> Option<&'static Key> {
 impl LiveConfig {
     /// Returns what this node reports of its static configuration.
     pub fn file_settings(&self) -> FileSettings {
-        let names = SETTINGS.iter().map(|setting| setting.key).chain(STATE_MIN_ISRS.map(|(_, key)| key));
+        let names = SETTINGS
+            .iter()
+            .map(|setting| setting.key)
+            .chain(STATE_MIN_ISRS.map(|(_, key)| key))
+            .chain([DELETED_RETENTION]);
         let set = names
             .filter_map(table::broker_key)
             .filter_map(|key| Some((key.name.to_owned(), canonical(key, self.settings.get(key.name)?))));
@@ -61,6 +67,17 @@ impl LiveConfig {
                 .filter(|key| layers.dynamic.broker.get(*key).is_some_and(|value| layers.deletes_early(key, value)));
             overruled.filter_map(|key| Some((key, layers.topic_default(topic_key(key)?)?.into_owned()))).collect()
         })
+    }
+
+    /// Returns the longest `deleted.topic.retention.ms` of any broker, so that it does not matter which one deletes.
+    pub fn deleted_topic_retention_ms(&self, image: &MetadataImage) -> i64 {
+        let files = settings::reported(image);
+        let dynamic = |resource| image.configs.value(&resource, DELETED_RETENTION);
+        let values = image.brokers.iter().filter_map(|broker| {
+            let file = || Some(files.get(&broker.id)?.get(DELETED_RETENTION)?.as_str());
+            dynamic(ConfigResource::broker(broker.id)).or(dynamic(ConfigResource::all_brokers())).or_else(file)
+        });
+        values.filter_map(|value| value.trim().parse().ok()).fold(self.keeps_for_ms(DELETED_RETENTION), i64::max)
     }
 
     /// Puts the stored values in the place of this node's own, where they differ.

@@ -16,7 +16,7 @@ keys! { pub(super) KEYS:
         "Whether topics can be deleted; otherwise DeleteTopics is refused.";
     "deleted.topic.retention.ms" Long Some("0"), Medium Cluster AtLeast(0), Honoured
         "How long a deleted topic stays recoverable with `goatq topic undelete`, unless a disk runs short of space. \
-         With 0, a deletion is final.";
+         With 0, a deletion is final. If the brokers differ, the longest applies.";
     "max.metadata.bytes" Long Some("-1"), Low Cluster AtLeast(-1), Honoured
         "Memory that topics, ACLs, configs, users and tokens may take on each node. Beyond it, the active controller \
          refuses to add any. -1 means an eighth of that node's memory.";

@@ -6,7 +6,7 @@ use goatq_config::table::topic_synonyms;
 use goatq_metadata::decide::settings::{FileSettings, RETENTION, Role, SETTINGS, Setting};
 
 use super::{Finding, Severity};
-use crate::configs::{ConfigEntry, value_of};
+use crate::configs::{ConfigEntry, topic_default};
 
 /// The topic configs that delete, refuse or restamp records, and whose defaults are in each broker's file.
 const TOPIC_KEYS: [&str; 11] = [
@@ -98,18 +98,6 @@ impl Nodes {
         };
         difference(key, values.into_iter(), &effect)
     }
-}
-
-/// Returns the value of the first synonym that has one, in a form that equal values share.
-fn topic_default(entries: &[ConfigEntry], synonyms: &[(&str, i64)]) -> Option<String> {
-    let (text, factor) =
-        synonyms.iter().find_map(|(name, factor)| Some((value_of::<String>(entries, name)?, *factor)))?;
-    if let Ok(number) = text.parse::<i64>() {
-        return Some(number.saturating_mul(factor).max(-1).to_string());
-    }
-    let mut items: Vec<_> = text.split(',').collect();
-    items.sort_unstable();
-    Some(items.join(","))
 }
 
 fn difference(key: &str, values: impl Iterator<Item = (i32, String)>, effect: &str) -> Option<Finding> {

@@ -17,7 +17,7 @@ use crate::groups::{Group, GroupType};
 use crate::offsets::Position;
 use crate::reset::{ResetPlan, TopicSelection};
 use crate::topics::NewTopic;
-use crate::{Admin, AdminError, ErrorKind};
+use crate::{Admin, AdminError, ErrorKind, count};
 
 const DEFAULT_PREFIX: &str = "dlq.";
 const OFFSET_RESET: &str = "share.auto.offset.reset";
@@ -101,6 +101,12 @@ impl NewQueue {
             let Self { partitions, replication_factor, .. } = *self;
             let new = NewTopic { name: topic.to_owned(), partitions, replication_factor, configs: BTreeMap::new() };
             let created = configs::create_or_alter(admin, new, &topic_changes).await?;
+            if !created && (partitions.is_some() || replication_factor.is_some()) {
+                let existing = admin.topic(topic).await?;
+                let count = count(existing.partitions.len(), "partition");
+                let factor = existing.replication_factor();
+                operator.note(&format!("Topic {topic} exists, and keeps its {count} and replication factor {factor}."));
+            }
             configs::prepare_dead_letters(admin, &own, replication_factor).await?;
             if !has_lost_topic && (!registers || !created && self.from != Position::Start) {
                 self.set_position(admin, group.as_ref(), &mut own).await?;

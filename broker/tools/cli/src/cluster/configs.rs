@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
+use goatq_runtime::clock::{Clock, SystemClock};
 use serde_json::json;
 
 use crate::connect::ClientArgs;
@@ -29,6 +30,9 @@ pub enum ConfigCommand {
         /// A number without a unit has the unit in its key. 1kB is 1,000 bytes, and 1KiB is 1,024.
         #[arg(required = true, value_name = "KEY=VALUE", value_parser = parse::config)]
         configs: Vec<(String, String)>,
+        /// Print the changes and their warnings, without making them.
+        #[arg(long)]
+        dry_run: bool,
         #[command(flatten)]
         scope: Scope,
     },
@@ -37,6 +41,9 @@ pub enum ConfigCommand {
         /// Names of the configs.
         #[arg(required = true, value_name = "KEY")]
         keys: Vec<String>,
+        /// Print the changes and their warnings, without making them.
+        #[arg(long)]
+        dry_run: bool,
         #[command(flatten)]
         scope: Scope,
     },
@@ -60,19 +67,25 @@ impl Scope {
 }
 
 pub(super) async fn run(admin: &Admin, args: &ClientArgs, command: &ConfigCommand) -> anyhow::Result<ExitCode> {
-    let (scope, changes): (_, BTreeMap<_, _>) = match command {
+    let (scope, dry_run, changes): (_, _, BTreeMap<_, _>) = match command {
         ConfigCommand::List { all, scope } => {
             let configs = admin.configs(&scope.resource()).await?;
             return args.finish(&configs, || table::configs(&configs, *all));
         }
-        ConfigCommand::Set { configs, scope } => {
-            (scope, configs.iter().map(|(key, value)| (key.clone(), Some(value.clone()))).collect())
+        ConfigCommand::Set { configs, dry_run, scope } => {
+            (scope, dry_run, configs.iter().map(|(key, value)| (key.clone(), Some(value.clone()))).collect())
         }
-        ConfigCommand::Delete { keys, scope } => (scope, keys.iter().map(|key| (key.clone(), None)).collect()),
+        ConfigCommand::Delete { keys, dry_run, scope } => {
+            (scope, dry_run, keys.iter().map(|key| (key.clone(), None)).collect())
+        }
     };
-    args.check_target()?;
-    admin.alter_configs(&scope.resource(), &changes).await?;
     // Values may be passwords.
-    let keys: Vec<_> = changes.into_keys().collect();
+    let keys: Vec<_> = changes.keys().cloned().collect();
+    let plan = admin.plan_configs(scope.resource(), changes, SystemClock::new().wall_ms()).await?;
+    if *dry_run {
+        return args.preview(&plan);
+    }
+    args.review(&plan)?;
+    plan.apply(admin).await?;
     args.finish(&json!({ "updated": keys }), || format!("Updated {}.", keys.join(", ")))
 }

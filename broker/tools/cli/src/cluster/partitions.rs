@@ -8,11 +8,12 @@ use clap::{ArgGroup, Args};
 use serde_json::json;
 use tokio::time::sleep;
 
-use crate::connect::ClientArgs;
+use crate::connect::{ClientArgs, warn};
 use crate::progress::{POLL_INTERVAL, Progress, poll};
 use crate::table::{Table, count, size};
 use crate::{exit, parse};
 use goatq_admin::elections::ElectionType;
+use goatq_admin::plan::{MoveProgress, Plan};
 use goatq_admin::reset::TopicSelection;
 use goatq_admin::topics::Topic;
 use goatq_admin::{self as admin, Admin};
@@ -38,6 +39,9 @@ pub struct Move {
     /// Do not wait until the move is complete.
     #[arg(long)]
     no_wait: bool,
+    /// Print the changes and their warnings, without making them.
+    #[arg(long, conflicts_with = "log_dir")]
+    dry_run: bool,
     #[command(flatten)]
     pub(super) args: ClientArgs,
 }
@@ -55,11 +59,20 @@ impl Move {
             topic
                 .partitions
                 .retain(|it| moves.iter().any(|moved| moved.partition == it.partition && moved.topic == topic.name));
-            admin
-                .reassign(&topic.name, &Vec::from_iter(topic.indexes().into_iter().map(|index| (index, None))))
-                .await?;
+            let plan = admin.plan_revert(&topic).await?;
+            if self.dry_run {
+                return self.args.preview(&plan);
+            }
+            plan.apply(admin).await?;
         } else {
-            self.move_to_brokers(admin, &topic).await?;
+            let plan = admin.plan_move(&topic, &self.to).await?;
+            if self.dry_run {
+                return self.args.preview(&plan);
+            }
+            self.move_to_brokers(admin, &topic, &plan).await?;
+            if plan.changes.is_empty() {
+                self.args.note("The partitions already have these replicas.");
+            }
         }
         let verb = match (self.cancel, self.no_wait) {
             (true, _) => "Cancelled the move of",
@@ -70,18 +83,13 @@ impl Move {
         self.args.finish(&json!({ "topic": topic.name, "partitions": topic.indexes() }), text)
     }
 
-    async fn move_to_brokers(&self, admin: &Admin, topic: &Topic) -> anyhow::Result<()> {
-        for broker in
-            admin.cluster().await?.brokers.iter().filter(|broker| broker.fenced && self.to.contains(&broker.id))
-        {
-            self.args.note(format!("broker {} is down; a move to it cannot finish until it returns", broker.id));
-        }
+    async fn move_to_brokers(&self, admin: &Admin, topic: &Topic, plan: &Plan) -> anyhow::Result<()> {
+        plan.warnings.iter().for_each(|warning| warn(warning));
         if topic.partitions.iter().any(|partition| partition.replicas.len() > self.to.len()) {
             self.args.confirm(format!("Lower the replication factor of these partitions to {}?", self.to.len()))?;
         }
         let indexes = topic.indexes();
-        let targets: Vec<_> = indexes.iter().map(|index| (*index, Some(self.to.clone()))).collect();
-        admin.reassign(&topic.name, &targets).await?;
+        plan.apply(admin).await?;
         if !self.no_wait {
             wait_for_moves(admin, &topic.name, &indexes).await?;
             let moved = admin.topic(&topic.name).await?;
@@ -120,13 +128,15 @@ impl Move {
 pub(crate) async fn wait_for_moves(admin: &Admin, topic: &str, partitions: &[i32]) -> admin::Result<()> {
     let mut progress = Progress::new();
     loop {
-        let mut moves = admin.reassignments().await?;
-        moves.retain(|moved| moved.topic == topic && (partitions.is_empty() || partitions.contains(&moved.partition)));
+        let mut moves = admin.move_progress().await?;
+        moves.retain(|MoveProgress { reassignment: it, .. }| {
+            it.topic == topic && (partitions.is_empty() || partitions.contains(&it.partition))
+        });
         if moves.is_empty() {
             return Ok(());
         }
-        let left = size(admin.bytes_to_copy(&moves).await?);
-        progress.update(format!("{topic}: moving {}, {left} left to copy", count(moves.len(), "partition")));
+        let left = MoveProgress::summary(&moves);
+        progress.update(format!("{topic}: moving {}, {left}", count(moves.len(), "partition")));
         sleep(POLL_INTERVAL).await;
     }
 }

@@ -13,9 +13,10 @@ use super::members::{Brokers, confirm_unregister, unregister};
 use crate::connect::ClientArgs;
 use crate::exit;
 use crate::progress::Progress;
-use crate::table::{count, escape, size};
+use crate::table::{count, escape};
 use goatq_admin::Admin;
 use goatq_admin::elections::ElectionType;
+use goatq_admin::plan::MoveProgress;
 
 /// Interval between rounds of planning.
 const PLAN_INTERVAL: Duration = Duration::from_millis(500);
@@ -175,9 +176,8 @@ async fn rebalance_until_done(
             args.note(format!("{} partitions reassigned, {} cannot be moved", changes.len(), plan.stuck.len()));
             return Ok(Explained { plan: Plan { changes, ..plan }, reasons: all_reasons, holds });
         }
-        let moves = admin.reassignments().await?;
-        let left = size(admin.bytes_to_copy(&moves).await?);
-        let mut text = format!("moving {}, {left} left to copy", count(moves.len(), "partition"));
+        let moves = admin.move_progress().await?;
+        let mut text = format!("moving {}, {}", count(moves.len(), "partition"), MoveProgress::summary(&moves));
         for (id, replicas) in admin.replica_counts(draining).await? {
             text += &format!("; broker {id} has {}", count(replicas, "replica"));
         }

@@ -10,7 +10,7 @@ use super::compare::warn_if_unusable;
 use super::source::Source;
 use super::{subject_name, version_number};
 use crate::connect::ClientArgs;
-use crate::table::{count, escape, optional};
+use crate::table::{count, escape};
 use goatq_admin::{Admin, AdminError, ErrorKind};
 
 #[derive(Debug, Args)]
@@ -29,9 +29,7 @@ impl Register {
         let definition = self.source.read(&self.file)?;
         let registered = admin.register_schema(&self.subject, &definition, self.source.normalize).await?;
         warn_if_unusable(admin, &self.subject, &definition).await;
-        let version = optional(registered.version.map(|version| format!("version {version} of ")));
-        let text = format!("Registered as {version}{}, with id {}.", self.subject, optional(registered.id));
-        args.finish(&registered, || escape(&text))
+        args.finish(&registered.registration, || escape(&registered.summary))
     }
 }
 

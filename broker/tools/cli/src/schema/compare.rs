@@ -37,7 +37,9 @@ impl Check {
         let verdict = admin.check_schema(subject, self.version, &definition, self.source.normalize).await?;
         if !verdict.is_compatible {
             let reasons: String = verdict.reasons.iter().map(|reason| format!("- {}\n", wrap(reason, 2))).collect();
-            args.print(&verdict, || format!("The schema is not compatible with {}:\n{reasons}", escape(subject)))?;
+            let fault =
+                if verdict.is_invalid { "invalid".to_owned() } else { format!("not compatible with {subject}") };
+            args.print(&verdict, || format!("The schema is {}:\n{reasons}", escape(&fault)))?;
             return Ok(ExitCode::from(RISKS_FOUND));
         }
         warn_if_unusable(admin, subject, &definition).await;

@@ -5,18 +5,21 @@ use std::process::ExitCode;
 
 use clap::{ArgGroup, Args, value_parser};
 use goatq_protocol::ErrorCode;
+use goatq_runtime::clock::{Clock, SystemClock};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use super::show::print_min_isr_note;
 use crate::cluster::wait_for_moves;
-use crate::connect::ClientArgs;
+use crate::connect::{ClientArgs, warn};
 use crate::parse;
 use crate::progress::{POLL_INTERVAL, Progress};
 use crate::table::{Table, count};
 use goatq_admin::configs::Resource;
 use goatq_admin::offsets::Position;
 use goatq_admin::placement::plan_replication_factor;
+use goatq_admin::plan::Plan;
+use goatq_admin::plan::configs::short_retention;
 use goatq_admin::topics::NewTopic;
 use goatq_admin::{self as admin, Admin, AdminError, ErrorKind};
 
@@ -68,6 +71,9 @@ pub struct Alter {
     /// Do not wait until new replicas are in sync.
     #[arg(long)]
     no_wait: bool,
+    /// Print the changes and their warnings, without making them.
+    #[arg(long, conflicts_with_all = ["partitions", "replication_factor"])]
+    dry_run: bool,
 }
 
 #[derive(Debug, Args)]
@@ -82,10 +88,10 @@ pub struct Trim {
     partitions: Vec<i32>,
 }
 
-async fn alter_configs(admin: &Admin, topic: &str, set: &[(String, String)], delete: &[String]) -> admin::Result<()> {
+async fn plan_configs(admin: &Admin, topic: &str, set: &[(String, String)], delete: &[String]) -> admin::Result<Plan> {
     let mut changes: BTreeMap<_, _> = delete.iter().map(|key| (key.clone(), None)).collect();
     changes.extend(set.iter().map(|(key, value)| (key.clone(), Some(value.clone()))));
-    if changes.is_empty() { Ok(()) } else { admin.alter_configs(&Resource::Topic(topic.to_owned()), &changes).await }
+    admin.plan_configs(Resource::Topic(topic.to_owned()), changes, SystemClock::new().wall_ms()).await
 }
 
 impl Create {
@@ -93,6 +99,7 @@ impl Create {
         if self.update {
             args.check_target()?;
         }
+        self.config.iter().filter_map(|(key, value)| short_retention(key, value)).for_each(|warning| warn(&warning));
         let deadline = Instant::now() + args.wait.unwrap_or_default();
         args.for_each(&self.topics, async |name| self.create(admin, name, deadline).await).await
     }
@@ -126,7 +133,9 @@ impl Create {
                 _ => return Err(error),
             }
         }
-        alter_configs(admin, name, &self.config, &[]).await?;
+        let plan = plan_configs(admin, name, &self.config, &[]).await?;
+        plan.warnings.iter().for_each(|warning| warn(warning));
+        plan.apply(admin).await?;
         let current = admin.topic(name).await?;
         let existing = current.partitions.len() as i32;
         let total = partitions.unwrap_or(0).max(existing);
@@ -141,7 +150,21 @@ impl Create {
 
 impl Alter {
     pub(super) async fn run(&self, admin: &Admin, args: &ClientArgs) -> anyhow::Result<ExitCode> {
-        args.check_target()?;
+        let mut plans = BTreeMap::new();
+        let mut all = Plan::default();
+        for name in &self.topics {
+            let plan = plan_configs(admin, name, &self.config, &self.delete_config).await;
+            if let Ok(plan) = &plan {
+                all.changes.extend(plan.changes.iter().cloned());
+                all.warnings.extend(plan.warnings.iter().cloned());
+            }
+            plans.insert(name.as_str(), plan);
+        }
+        if self.dry_run {
+            plans.into_values().try_for_each(|plan| plan.map(drop))?;
+            return args.preview(&all);
+        }
+        args.review(&all)?;
         let factor = self.replication_factor.map(usize::from);
         for topic in admin.topics(Some(&self.topics)).await? {
             if let Some(factor) = factor.filter(|factor| topic.partitions.iter().any(|it| it.replicas.len() > *factor))
@@ -154,13 +177,7 @@ impl Alter {
             }
         }
         args.for_each(&self.topics, async |name| {
-            // The broker ignores an unknown key in a deletion.
-            if !self.delete_config.is_empty()
-                && let Ok(known) = admin.configs(&Resource::Topic(name.to_owned())).await
-                && let Some(key) = self.delete_config.iter().find(|key| !known.iter().any(|entry| entry.name == **key))
-            {
-                return Err(AdminError::new(ErrorKind::Invalid, format!("the topic has no config {key}")));
-            }
+            let plan = plans[name].as_ref().map_err(Clone::clone)?;
             if let Some(total) = self.partitions
                 && admin.topic(name).await?.partitions.len() as i32 != total
             {
@@ -170,7 +187,7 @@ impl Alter {
             if let Some(factor) = factor {
                 self.replicate(admin, name, factor).await?;
             }
-            alter_configs(admin, name, &self.config, &self.delete_config).await?;
+            plan.apply(admin).await?;
             // The change has succeeded, even if this user may not describe it.
             print_min_isr_note(name, admin.min_isr_note(name).await.unwrap_or_default().as_deref());
             Ok(("updated", format!("Updated topic {name}.")))

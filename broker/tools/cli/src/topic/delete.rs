@@ -1,5 +1,6 @@
 //! `goatq topic delete`.
 
+use std::collections::BTreeSet;
 use std::process::ExitCode;
 
 use clap::Args;
@@ -7,7 +8,7 @@ use goatq_admin::{Admin, ErrorKind};
 use goatq_config::schemas::TOPIC as SCHEMAS;
 
 use super::show::{ListedTopic, summaries};
-use crate::connect::ClientArgs;
+use crate::connect::{ClientArgs, warn};
 use crate::names::Names;
 
 #[derive(Debug, Args)]
@@ -30,6 +31,9 @@ impl Delete {
     pub(super) async fn run(&self, admin: &Admin, args: &ClientArgs) -> anyhow::Result<ExitCode> {
         let names = Names::new("topic", &self.topics, self.regex)?;
         let existing = if self.regex { self.matching(admin, &names).await? } else { self.named(admin, &names).await? };
+        let plans = if existing.is_empty() { Vec::new() } else { admin.plan_topic_deletions(&existing).await };
+        let mut warned = BTreeSet::new();
+        plans.iter().flat_map(|plan| &plan.warnings).filter(|it| warned.insert(*it)).for_each(|warning| warn(warning));
         if self.dry_run {
             let topics = listed(admin, &existing).await?;
             return args.finish(&topics, || summaries(&topics, false).or("No topics."));
@@ -46,10 +50,8 @@ impl Delete {
         }
         args.for_each(names.exact().unwrap_or(&existing), async |name| {
             let absent = ("absent", format!("Topic {name} does not exist."));
-            if !existing.iter().any(|topic| topic == name) {
-                return Ok(absent);
-            }
-            match admin.delete_topic(name).await {
+            let Some(index) = existing.iter().position(|topic| topic == name) else { return Ok(absent) };
+            match plans[index].apply(admin).await {
                 Err(error) if error.kind == ErrorKind::NotFound && self.if_exists => Ok(absent),
                 result => result.map(|()| ("deleted", format!("Deleted topic {name}."))),
             }

@@ -20,7 +20,7 @@ use crate::progress::Progress;
 use crate::table::{count, escape};
 use goatq_admin::produce::{NewRecord, Producer};
 use goatq_admin::schemas::codec::Part;
-use goatq_admin::{Admin, AdminError};
+use goatq_admin::{Admin, AdminError, ErrorKind};
 
 #[derive(Debug, Args)]
 pub struct Produce {
@@ -85,14 +85,18 @@ struct Chunk {
 }
 
 impl Chunk {
-    /// Adds the line to a broker's refusal of a record.
+    /// Adds to a failure the line that the broker has refused, and those that it has written all the same.
     fn blame(&self, producer: &Producer<'_>, error: AdminError) -> anyhow::Error {
-        let Some(index) = producer.refused_record(&error) else { return error.into() };
-        let mut context = format!("the broker refused line {}", self.line_numbers[index]);
+        let mut context = Vec::new();
+        context.extend(
+            producer.refused_record(&error).map(|it| format!("the broker refused line {}", self.line_numbers[it])),
+        );
+        let written = producer.written().iter().flatten().count();
         if let [first, .., last] = self.line_numbers[..] {
-            context += &format!(" (other lines from {first} to {last} may have been written)");
+            let others = if error.kind == ErrorKind::Invalid { "" } else { ", and others may be" };
+            context.push(format!("of the lines from {first} to {last}, {written} are written{others}"));
         }
-        anyhow::Error::new(error).context(context)
+        if context.is_empty() { error.into() } else { anyhow::Error::new(error).context(context.join("; ")) }
     }
 }
 

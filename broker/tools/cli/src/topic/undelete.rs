@@ -12,6 +12,7 @@ use serde_json::json;
 use crate::connect::ClientArgs;
 use crate::exit::usage;
 use crate::table::{Table, count, list, optional};
+use goatq_admin::undelete::UNDELETE_WARNING;
 use goatq_admin::{Admin, AdminError, ErrorKind};
 
 const RETENTION_HINT: &str = "Topics stay recoverable for deleted.topic.retention.ms, which is 0 by default";
@@ -88,9 +89,7 @@ impl Undelete {
         if self.force {
             args.note(format!("State of the records: {}.", state(&topic)));
         }
-        args.note(
-            "Retention by time resumes after undeleted.topic.grace.ms. Raise retention.ms to keep older records.",
-        );
+        args.note(UNDELETE_WARNING);
         let not_carried = if topic.name == name { Vec::new() } else { StateKind::left_behind(StateKind::in_rename) };
         not_carried.iter().for_each(|line| args.note(format!("Not carried to the new name: {line}.")));
         let result = json!({ "name": name, "id": topic.id, "status": "undeleted", "not_carried": not_carried });
@@ -107,8 +106,9 @@ impl Purge {
             args.note(table(&topics));
             args.confirm(format!("Purge {counted}? This cannot be undone."))?;
         }
-        for topic in &topics {
-            admin.purge_topic(topic.id).await.map_err(|error| error.about(&topic.name))?;
+        for (done, topic) in topics.iter().enumerate() {
+            let place = format!("purged {done} of {counted}, but not {}", topic.name);
+            admin.purge_topic(topic.id).await.map_err(|error| error.about(place))?;
         }
         args.finish(&topics, || format!("Purged {counted}."))
     }

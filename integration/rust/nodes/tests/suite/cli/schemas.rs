@@ -50,9 +50,9 @@ fn schemas_are_registered_shown_checked_and_compared() {
     let breaking = write(&folder, "breaking.avsc", &order_with(r#"{"name": "price", "type": "int"}"#));
     cli.shows("schema list", "No subjects.");
     assert!(ends_with(&cli, 0, &format!("schema check a/b?c {first}"), "").1.contains("does not exist"));
-    for _ in 0..2 {
-        assert_eq!(cli.ok(&format!("schema register a/b?c {first}")), "Registered as version 1 of a/b?c, with id 1.\n");
-    }
+    let register = format!("schema register a/b?c {first}");
+    assert_eq!(cli.ok(&register), "Registered as version 1 of a/b?c, with id 1.\n");
+    assert!(cli.ok(&register).starts_with("Nothing has changed. This is version 1 of a/b?c, with id 1,"));
     cli.fails("schema register other -", 2, "--type");
     cli.fails("schema register other - --type avro", 1, "goatq: ");
     assert_eq!(cli.json("schema list"), json!(["a/b?c"]));

@@ -1,0 +1,69 @@
+//! Changes that both the commands and the console offer. Each parses what was typed, says what it will do and what that
+//! may cost, and then does just that. The callers only present the plan.
+//!
+//! A warning needs no further rights than its change. What the user may not see, it calls unknown.
+
+mod acls;
+pub mod configs;
+mod deletions;
+mod moves;
+
+use serde::Serialize;
+
+use super::acls::Acl;
+use super::configs::Resource;
+use super::queue_setup::configs::Changes;
+use super::{Admin, AdminError, ErrorKind, Result};
+pub use acls::principal;
+pub use moves::MoveProgress;
+
+/// What an operation will do.
+#[derive(Debug, Default, Serialize)]
+pub struct Plan {
+    /// One sentence for each effect. Empty if all is as the user wants it already.
+    pub changes: Vec<String>,
+    /// What the user may lose or not expect.
+    pub warnings: Vec<String>,
+    #[serde(skip)]
+    steps: Vec<Step>,
+}
+
+#[derive(Debug)]
+enum Step {
+    Configure(Resource, Changes),
+    /// `None` cancels a partition's move.
+    Reassign(String, Vec<(i32, Option<Vec<i32>>)>),
+    CreateAcls(Vec<Acl>),
+    DeleteTopic(String),
+    DeleteUser(String),
+}
+
+impl Plan {
+    pub async fn apply(&self, admin: &Admin) -> Result<()> {
+        for step in &self.steps {
+            match step {
+                Step::Configure(resource, changes) => admin.alter_configs(resource, changes).await?,
+                Step::Reassign(topic, targets) => admin.reassign(topic, targets).await?,
+                Step::CreateAcls(acls) => admin.create_acls(acls).await?,
+                Step::DeleteTopic(name) => admin.delete_topic(name).await?,
+                Step::DeleteUser(name) => admin.delete_user(name).await?,
+            }
+        }
+        Ok(())
+    }
+}
+
+fn invalid(message: impl Into<String>) -> AdminError {
+    AdminError::new(ErrorKind::Invalid, message)
+}
+
+/// Formats milliseconds in the largest unit that divides them, as in `3 days`.
+fn span(ms: i64) -> String {
+    let units = [(86_400_000, "day"), (3_600_000, "hour"), (60_000, "minute"), (1_000, "second")];
+    let (length, unit) = units.into_iter().find(|(length, _)| ms > 0 && ms % length == 0).unwrap_or((1, "millisecond"));
+    super::count(ms / length, unit)
+}
+
+fn ids(list: &[i32]) -> String {
+    Vec::from_iter(list.iter().map(i32::to_string)).join(", ")
+}

@@ -1,0 +1,182 @@
+//! Plans changes of configs, and finds the records that they would delete.
+
+use std::collections::BTreeMap;
+
+use futures_util::future::LocalBoxFuture;
+use goatq_config::table::topic_synonyms;
+use goatq_text::typed;
+
+use super::{Plan, Step, invalid, span};
+use crate::configs::{ConfigEntry, Resource, topic_default, value_of};
+use crate::offsets::Position;
+use crate::queue_setup::configs::Changes;
+use crate::topics::partition_sizes;
+use crate::{Admin, Result, count, size};
+
+/// The topic configs that delete records. The broker's keys have the prefix `log.`.
+const DELETING: [&str; 3] = ["retention.ms", "retention.bytes", "cleanup.policy"];
+/// A retention below this is more likely a number without its unit.
+const SHORT_RETENTION_MS: i64 = 1_000;
+
+/// Converts a typed value, such as `3d` or `1.5GiB`, to the unit of its key.
+pub fn value(key: &str, text: &str) -> Result<String> {
+    typed::config_value(key, text).map_err(|error| invalid(format!("invalid value of {key}: {error}")))
+}
+
+/// Like [`value`], for all changes.
+pub fn values(changes: Changes) -> Result<Changes> {
+    let parse = |(key, text): (String, Option<String>)| {
+        let value = text.map(|text| value(&key, &text)).transpose()?;
+        Ok((key, value))
+    };
+    changes.into_iter().map(parse).collect()
+}
+
+/// Warns of a retention that keeps next to nothing.
+pub fn short_retention(key: &str, value: &str) -> Option<String> {
+    let ms = value.trim().parse().ok().filter(|ms| (1..SHORT_RETENTION_MS).contains(ms))?;
+    key.ends_with("retention.ms").then(|| format!("{key}={ms} means {}. For days, write {ms}d.", span(ms)))
+}
+
+/// What decides which records a topic keeps. A limit is `None` if there is none.
+#[derive(Debug, PartialEq)]
+struct Retention {
+    ms: Option<i64>,
+    bytes: Option<u64>,
+    compacts: bool,
+}
+
+impl Retention {
+    fn new(value: impl Fn(&str) -> Option<String>) -> Option<Self> {
+        let [ms, bytes, policy] = DELETING.map(value);
+        let policy = policy?;
+        let limit = |text: String| text.trim().parse::<u64>().ok().filter(|_| policy.contains("delete"));
+        let ms = limit(ms?).and_then(|ms| ms.try_into().ok());
+        Some(Self { ms, bytes: limit(bytes?), compacts: policy.contains("compact") })
+    }
+}
+
+/// Returns the new limit, if it is lower.
+fn lowered<T: Ord + Copy>(before: Option<T>, after: Option<T>) -> Option<T> {
+    after.filter(|after| before.is_none_or(|before| *after < before))
+}
+
+impl Admin {
+    /// Plans to set the keys that have a typed value, and to delete the others.
+    pub fn plan_configs(&self, resource: Resource, typed: Changes, now_ms: i64) -> LocalBoxFuture<'_, Result<Plan>> {
+        Box::pin(async move {
+            let changes = values(typed)?;
+            let mut plan = Plan::default();
+            if changes.is_empty() {
+                return Ok(plan);
+            }
+            self.validate_configs(&resource, &changes).await?;
+            for (key, value) in &changes {
+                plan.changes.push(match value {
+                    None => format!("Return {key} of {resource} to its default."),
+                    Some(_) if is_secret(key) => format!("Set {key} of {resource}."),
+                    Some(value) => format!("Set {key} of {resource} to {value}."),
+                });
+                plan.warnings.extend(value.as_deref().and_then(|value| short_retention(key, value)));
+            }
+            plan.warnings.extend(match &resource {
+                Resource::Topic(name) => self.topic_warnings(name, &changes, now_ms).await?,
+                Resource::Cluster => self.cluster_warnings(&changes).await,
+                Resource::Broker(_) => broker_warnings(&changes),
+                Resource::Group(_) => Vec::new(),
+            });
+            plan.steps.push(Step::Configure(resource, changes));
+            Ok(plan)
+        })
+    }
+
+    async fn topic_warnings(&self, name: &str, changes: &Changes, now_ms: i64) -> Result<Vec<String>> {
+        let Ok(current) = self.configs(&Resource::Topic(name.to_owned())).await else { return Ok(Vec::new()) };
+        let entry = |key: &str| current.iter().find(|entry| entry.name == key);
+        // The broker ignores an unknown key in a deletion.
+        if let Some(key) = changes.keys().find(|key| changes[*key].is_none() && entry(key).is_none()) {
+            return Err(invalid(format!("the topic has no config {key}")));
+        }
+        if !DELETING.iter().any(|key| changes.contains_key(*key)) {
+            return Ok(Vec::new());
+        }
+        let defaults = self.any_brokers_configs().await.unwrap_or_default();
+        let after = Retention::new(|key| match changes.get(key) {
+            Some(Some(value)) => Some(value.clone()),
+            Some(None) if entry(key)?.source == "topic" => topic_default(&defaults, topic_synonyms(key)),
+            _ => value_of(&current, key),
+        });
+        let Some((before, after)) = Retention::new(|key| value_of(&current, key)).zip(after) else {
+            return Ok(vec![format!("The default, which you may not see, can delete records of topic {name}.")]);
+        };
+        let mut warnings = Vec::new();
+        if let Some(ms) = lowered(before.ms, after.ms) {
+            let selection = BTreeMap::from([(name.to_owned(), Vec::new())]);
+            let cuts = self.locate(&selection, Position::Timestamp(now_ms.saturating_sub(ms).max(0)), false).await;
+            let older = cuts.map(|cuts| cuts.iter().map(|cut| cut.offset - cut.start).sum::<i64>());
+            if older != Ok(0) {
+                let records =
+                    older.map_or_else(|_| "an unknown number of records".to_owned(), |it| count(it, "record"));
+                warnings.push(format!("Topic {name} loses what is older than {}: up to {records} now.", span(ms)));
+            }
+        }
+        if let Some(limit) = lowered(before.bytes, after.bytes) {
+            let excess = self.log_dirs(true).await.map(|dirs| {
+                let sizes = partition_sizes(&dirs).into_iter().filter(|((topic, _), _)| *topic == name);
+                sizes.map(|(_, bytes)| bytes.saturating_sub(limit)).sum::<u64>()
+            });
+            if excess != Ok(0) {
+                let excess = excess.map_or_else(|_| "an unknown amount".to_owned(), size);
+                warnings
+                    .push(format!("Each partition of topic {name} keeps {}: up to {excess} goes now.", size(limit)));
+            }
+        }
+        if after.compacts && !before.compacts {
+            warnings.push(format!("Compaction removes all records of topic {name} but the latest of each key."));
+        }
+        Ok(warnings)
+    }
+
+    async fn cluster_warnings(&self, changes: &Changes) -> Vec<String> {
+        let mut warnings = Vec::new();
+        let brokers = self.cluster().await.map(|cluster| cluster.live_brokers()).unwrap_or_default();
+        let keys = changes.keys().map(String::as_str);
+        let defaults = DELETING.into_iter().flat_map(topic_synonyms).map(|(name, _)| *name);
+        let all = self.broker_configs(&brokers, &Vec::from_iter(keys.chain(defaults))).await;
+        let all = Vec::from_iter(all.into_iter().filter_map(|(id, entries)| Some((id, entries.ok()?))));
+        for (id, entries) in &all {
+            let own = entries.iter().filter(|entry| entry.source == "broker" && changes.contains_key(&entry.name));
+            warnings.extend(own.map(|entry| format!("Broker {id} keeps its own {}.", entry.name)));
+        }
+        let current = |key: &str| topic_default(&all.first()?.1, topic_synonyms(key));
+        let after =
+            Retention::new(|key| changes.get(&format!("log.{key}")).cloned().flatten().or_else(|| current(key)));
+        let Some((before, after)) = Retention::new(current).zip(after) else { return warnings };
+        let topics = "Every topic without a value of its own";
+        warnings
+            .extend(lowered(before.ms, after.ms).map(|ms| format!("{topics} loses what is older than {}.", span(ms))));
+        warnings
+            .extend(lowered(before.bytes, after.bytes).map(|it| format!("{topics} keeps {} per partition.", size(it))));
+        if after.compacts && !before.compacts {
+            warnings.push(format!("{topics} loses all records but the latest of each key."));
+        }
+        warnings
+    }
+
+    /// Returns `None` if no broker shows them to the user.
+    pub(super) async fn any_brokers_configs(&self) -> Option<Vec<ConfigEntry>> {
+        let id = self.cluster().await.ok()?.live_brokers().pop()?;
+        self.configs(&Resource::Broker(id)).await.ok()
+    }
+}
+
+fn broker_warnings(changes: &Changes) -> Vec<String> {
+    let keys = DELETING.map(|key| format!("log.{key}")).into_iter();
+    let set = keys.filter(|key| changes.get(key).is_some_and(Option::is_some));
+    set.map(|key| format!("From format level 6, a broker ignores a {key} that deletes earlier than the cluster's."))
+        .collect()
+}
+
+fn is_secret(key: &str) -> bool {
+    goatq_config::overrides::definition(key).is_some_and(|key| key.kind == goatq_config::key::Kind::Password)
+}
