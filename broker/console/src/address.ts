@@ -1,7 +1,7 @@
 // Keeps the search form in the URL. Its times are in UTC there, so that a link means the same in every zone.
 import { url } from "./api";
 import type { Fields } from "./components/forms";
-import { dateTime } from "./format";
+import { instant, localTime } from "./format";
 
 const FIELDS = ["position", "at", "until", "partition", "isolation", "filter", "where", "key_type", "value_type"];
 
@@ -11,7 +11,7 @@ const isTime = (name: string, position: string | null) =>
 export function saveSearch(topic: string, field: Fields) {
   const query: Record<string, string> = { name: topic };
   for (const name of FIELDS.filter(field))
-    query[name] = isTime(name, field("position")) ? new Date(field(name)).toJSON() : field(name);
+    query[name] = isTime(name, field("position")) ? new Date(instant(field(name))).toJSON() : field(name);
   const hash = url("#/topic", query);
   // Unlike a change of `location`, this leaves the page and its focus alone.
   if (hash !== location.hash) history.pushState(null, "", hash);
@@ -21,8 +21,6 @@ export function savedSearch(address: URLSearchParams): Fields {
   return (name) => {
     const value = address.get(name) ?? "";
     if (!value || !isTime(name, address.get("position"))) return value;
-    return dateTime(Math.max(0, Date.parse(value)))
-      .slice(0, 19)
-      .replace(" ", "T");
+    return localTime(Math.max(0, Date.parse(value)));
   };
 }

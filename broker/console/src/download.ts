@@ -7,9 +7,9 @@ export function download(parts: BlobPart[], name: string) {
   URL.revokeObjectURL(href);
 }
 
-/** Returns the line that `goatq topic consume --json --decode` prints with the same types. */
+/** Returns the line that `goatq topic consume --json --decode` prints with the same types, and any mark. */
 export function jsonLine({ decoded_key: key, decoded_value: value, typed_key, typed_value, ...record }: KafkaRecord) {
-  let line = JSON.stringify({ ...record, transaction: undefined }).slice(0, -1);
+  let line = JSON.stringify(record).slice(0, -1);
   for (const [part, decoded] of Object.entries({ key, value })) {
     if (!decoded) continue;
     line += `,"${part}_schema_id":${JSON.stringify(decoded.schema_id)}`;

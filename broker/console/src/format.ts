@@ -29,12 +29,35 @@ export function age(ms: number | null): string {
   return `${count(Math.floor(ms / length))} ${unit}`;
 }
 
+/** Formats a config that holds a duration or a size, or returns null. */
+export function withUnit(key: string, value: string | null): string | null {
+  const n = Number(value);
+  if (!Number.isSafeInteger(n) || n < 1000) return null;
+  if (/(^|\.)bytes($|\.)/.test(key)) return bytes(n);
+  const units = Object.entries({ d: 86_400_000, h: 3_600_000, min: 60_000, s: 1000 });
+  const [unit, length] = units.find(([, length]) => n >= length) ?? ["s", 1000];
+  return key.endsWith(".ms") ? `${short.format(n / length)} ${unit}` : null;
+}
+
 /** Formats a timestamp in local time. Producers may set any 64-bit number. */
 export function dateTime(ms: number): string {
   if (ms < 0) return UNKNOWN;
   const local = new Date(ms - new Date(ms).getTimezoneOffset() * 60_000);
   return Number.isNaN(local.getTime()) ? String(ms) : local.toISOString().replace("T", " ").slice(0, -1);
 }
+
+/** The instant behind each local time that came from a URL. An hour repeats on the night when clocks go back. */
+const instants = new Map<string, number>();
+
+/** Returns the value of a field for a local time. */
+export function localTime(ms: number): string {
+  const local = dateTime(ms).slice(0, 19).replace(" ", "T");
+  instants.set(local, ms);
+  return local;
+}
+
+/** The reverse of `localTime`. A field leaves out seconds that are 0. */
+export const instant = (local: string) => instants.get(local.padEnd(19, ":00")) ?? new Date(local).getTime();
 
 /** Adds the known values; null if there are none. */
 export function sum(values: (number | null)[]): number | null {

@@ -6,7 +6,7 @@ import "./styles/components.css";
 import { type FunctionComponent, render } from "preact";
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { useQuery } from "./api";
-import { Empty, ErrorState, Loading, Page } from "./components/layout";
+import { Empty, ErrorState, IsCurrent, Loading, Page } from "./components/layout";
 import { applyTheme, Sidebar } from "./components/sidebar";
 import { Toast } from "./components/toast";
 import { showOverridesAsEscapes } from "./overrides";
@@ -74,7 +74,14 @@ function Shell({ session }: { session: Session }) {
     <div class="shell">
       <Sidebar session={session} path={path} />
       <main ref={main} tabIndex={-1}>
-        <Current key={name} name={name} tab={tab} query={query} />
+        {session.has_quorum === false && (
+          <p role="alert" class="notice bad">
+            This node has no metadata quorum. Leaders, replicas and brokers are shown as they last were.
+          </p>
+        )}
+        <IsCurrent.Provider value={session.has_quorum !== false}>
+          <Current key={name} name={name} tab={tab} query={query} />
+        </IsCurrent.Provider>
       </main>
       <Toast />
     </div>
@@ -82,9 +89,15 @@ function Shell({ session }: { session: Session }) {
 }
 
 function App() {
-  const { data: session, error } = useQuery<Session>("session", 15_000);
+  const { data: session, error } = useQuery<Session>("session");
+  const wasLoggedIn = useRef(false);
+  wasLoggedIn.current ||= Boolean(session?.principal);
   if (!session) return error ? <ErrorState error={error} /> : <Loading />;
-  return session.principal === null ? <Login session={session} /> : <Shell key={session.principal} session={session} />;
+  return session.principal === null ? (
+    <Login session={session} hasEnded={wasLoggedIn.current} />
+  ) : (
+    <Shell key={session.principal} session={session} />
+  );
 }
 
 addEventListener("keydown", (event) => {

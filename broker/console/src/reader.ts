@@ -99,6 +99,16 @@ function continues({ search, mode }: Read, pages: RecordPage[], results: Results
   return hasRoom && records.length < (hasLater ? MAX_KEPT_RECORDS - PAGE_RECORDS : PAGE_RECORDS);
 }
 
+/** Reads all that a search selects, up to the topic's present end, in the order of the logs. */
+export async function* readAll(topic: string, search: Search, signal: AbortSignal) {
+  const read: Read = { search: { ...search, until: search.until ?? "end", backward: undefined }, mode: "page" };
+  let page: RecordPage | undefined;
+  do {
+    page = await fetchPage(topic, read, page && { ...page, found: 0 }, signal);
+    yield page;
+  } while (!page.at_end);
+}
+
 export function useRecords(topic: string, read: Read) {
   const [state, setState] = useState<{ page?: Results; error?: Failure; busy?: boolean }>({});
   useEffect(() => {

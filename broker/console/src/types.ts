@@ -8,6 +8,8 @@ export interface Failure {
 
 export interface Session {
   principal: string | null;
+  /** Without a quorum, the node's metadata may be out of date. Null before a login. */
+  has_quorum: boolean | null;
   methods: ("password" | "token" | "certificate")[];
   node: number;
   version: string;
@@ -19,6 +21,7 @@ export interface Broker {
   port: number;
   rack: string | null;
   fenced: boolean;
+  responds: boolean;
   leaders: number;
   replicas: number;
 }
@@ -233,6 +236,18 @@ export interface Reassignment {
   replicas: number[];
   adding: number[];
   removing: number[];
+  /** What the new replicas need in all. */
+  bytes: number | null;
+  copied_bytes: number;
+  /** Why the move cannot finish by itself. */
+  stuck: string | null;
+}
+
+/** What a call would do. */
+export interface Plan {
+  /** Empty if it would change nothing. */
+  changes: string[];
+  warnings: string[];
 }
 
 export interface User {
@@ -288,6 +303,8 @@ export interface QueueConfig {
 export interface Queue extends QueueSummary {
   partitions: QueuePartition[];
   configs: QueueConfig[];
+  /** Why `configs` is incomplete. */
+  hidden_configs?: string[];
 }
 
 export interface MirrorPartition {
@@ -397,6 +414,8 @@ export interface RedriveTotals {
 export interface SchemaCheck {
   is_compatible: boolean;
   reasons: string[];
+  /** Present if the schema cannot be parsed. */
+  is_invalid?: true;
   compatibility: string | null;
   /** Null for a new subject. */
   latest_version: number | null;

@@ -23,7 +23,7 @@ export function launch() {
 export const violations: string[] = [];
 
 export class Tab {
-  private constructor(
+  constructor(
     readonly page: Page,
     readonly node: Node,
   ) {}

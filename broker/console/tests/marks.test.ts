@@ -94,7 +94,14 @@ test("records of aborted and open transactions are marked, and sending one again
   await tab.screenshot("uncommitted");
   const [saved] = await Promise.all([tab.page.waitForEvent("download"), tab.press("Download 3")]);
   const printed = await command(node, "topic", "consume", "payments", "--exit", "--json", "--read-uncommitted");
-  assert.equal(readFileSync(await saved.path(), "utf8"), printed);
+  const parse = (text: string) =>
+    text
+      .trim()
+      .split("\n")
+      .map((line) => JSON.parse(line));
+  const [undone, paid, open] = parse(printed);
+  const marked = [{ ...undone, transaction: "aborted" }, paid, { ...open, transaction: "pending" }];
+  assert.deepEqual(parse(readFileSync(await saved.path(), "utf8")), marked);
   await tab.row("undone").getByTitle("Show the record").click();
   await tab.see("This record is from an aborted transaction.");
   await tab.press("Send again");
@@ -116,7 +123,7 @@ test("a dead letter of an aborted job is marked, and deleting its group counts t
   await tab.go("queue?name=jobs");
   await tab.row(/Aborted.*cancelled/).waitFor();
   await tab.row("plain").waitFor();
-  await tab.press("Choose all");
+  await tab.press("Choose all 2");
   await tab.press("Redrive");
   await tab.see("Your choice has 1 job from an aborted or open transaction.");
   await tab.press("Cancel");

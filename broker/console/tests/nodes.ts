@@ -49,12 +49,12 @@ export function background(command: string, args: string[]) {
   return child;
 }
 
-/** Repeats `attempt` until it does not throw. */
-export async function eventually<T>(attempt: () => T | Promise<T>, timeoutMs = 60_000): Promise<T> {
+/** Repeats `check` until it does not throw. */
+export async function eventually<T>(check: () => T | Promise<T>, timeoutMs = 60_000): Promise<T> {
   const deadline = Date.now() + timeoutMs;
   for (;;) {
     try {
-      return await attempt();
+      return await check();
     } catch (error) {
       if (Date.now() > deadline) throw error;
       await delay(150);
@@ -208,7 +208,7 @@ export async function startCluster(roles: string[], settings: Settings = {}) {
 }
 
 /** Runs a goatq command against a node of `startCluster`, as the super user. */
-export async function command(node: Node, ...args: string[]) {
+export async function attempt(node: Node, ...args: string[]) {
   const properties = [
     "security.protocol=SASL_PLAINTEXT",
     "sasl.mechanism=SCRAM-SHA-256",
@@ -221,6 +221,12 @@ export async function command(node: Node, ...args: string[]) {
     ...properties.flatMap((property) => ["-X", property]),
   ]);
   const [output, errors, [code]] = await Promise.all([text(child.stdout), text(child.stderr), once(child, "exit")]);
+  return { output, errors, code };
+}
+
+/** Like `attempt`, and expects success. */
+export async function command(node: Node, ...args: string[]) {
+  const { output, errors, code } = await attempt(node, ...args);
   assert.equal(code, 0, errors);
   return output;
 }

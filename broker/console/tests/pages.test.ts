@@ -281,6 +281,8 @@ test("a mirror shows its partitions", async () => {
   await tab.follow("Mirrors");
   await tab.row(/shipments0mirroring.*77770/).waitFor();
   await tab.screenshot("mirrors");
+  await source.end("KILL");
+  await tab.page.locator(".card > header", { hasText: /lag unknown.*(retrying|degraded)/ }).waitFor();
 });
 
 test("users and ACLs are created and deleted", async () => {
@@ -344,6 +346,7 @@ test("a user without permission sees nothing and changes nothing", async () => {
   await guest.go("topics");
   await guest.see("No topics");
   assert.ok(!(await guest.buttons()).includes("Create topic"));
+  assert.equal(await guest.page.getByText("Create one to get started").count(), 0);
   assert.equal((await node.callAs("guest", "POST", "topics", { name: "forbidden" })).status, 403);
   await node.call("POST", "acls", [allow("guest", "describe", "orders")]);
   await guest.go("topic?name=orders");

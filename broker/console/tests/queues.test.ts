@@ -70,6 +70,48 @@ test("dead letters show their causes, and the chosen ones return once", async ()
   await hasDepth(3);
 });
 
+test("a search covers all dead letters and their whole values, and only its matches are chosen", async () => {
+  await command(node, "queue", "create", "bulk");
+  const job = (n: number) => ({
+    value: `${"x".repeat(400)} job ${n}${n < 2 ? " needle" : ""}`,
+    headers: [{ key: "goatq-ttl-ms", value: "0" }],
+  });
+  await node.call(
+    "POST",
+    "records?topic=bulk",
+    Array.from({ length: 250 }, (_, n) => job(n)),
+  );
+  await eventually(async () => assert.equal((await node.call("GET", "queue?name=bulk")).dead_lettered, 250));
+  await tab.go("queue?name=bulk");
+  await tab.fill({ "Search dead letters": "needle" });
+  await tab.press("Search");
+  await tab.press("Choose all 2");
+  await tab.page.getByTitle("Open the dead letter").first().click();
+  await tab.see("job 1 needle");
+  await tab.press("Close");
+  await tab.press("Redrive");
+  await tab.press("Redrive");
+  await tab.see("Sent 2 jobs back to the queue.");
+  await tab.see("Ever dead-lettered");
+  await eventually(async () => assert.equal((await node.call("GET", "queue?name=bulk")).depth, 2));
+  assert.doesNotMatch((await node.request("/metrics")).body, /consumergroup_lag\w*\{consumergroup="bulk"/);
+  await tab.go("queue?name=mail");
+});
+
+test("a queue on an existing topic says that the topic keeps its partitions", async () => {
+  await node.call("POST", "topics", { name: "existing", partitions: 2 });
+  const { notes } = await node.call("POST", "queues", {
+    name: "existing",
+    partitions: 5,
+    configs: { "queue.ttl.ms": "3d" },
+  });
+  assert.match(notes.join(), /Topic existing exists, and keeps its 2 partitions/);
+  assert.match(JSON.stringify(await node.call("GET", "queue?name=existing")), /"259200000"/);
+  await tab.press("Change settings");
+  assert.equal(await tab.page.getByLabel("Backoff").getAttribute("placeholder"), "0");
+  await tab.press("Cancel");
+});
+
 test("a user who may only look is refused every action", async () => {
   await node.call("PUT", "user?name=guest", { password: PASSWORD });
   const onGroup = ["describe", "describe_configs"].map((it) => ({
@@ -91,6 +133,9 @@ test("a user who may only look is refused every action", async () => {
   await guest.follow("Queues");
   await guest.follow("mail");
   await guest.see("dead letters go to");
+  await guest.see("To see the configs of topic mail, you need DescribeConfigs on it.");
+  const purge = await node.callAs("guest", "POST", "queue/purge?name=mail", { confirmed: true });
+  assert.match(purge.body, /This needs Read on group mail/);
   assert.doesNotMatch((await guest.buttons()).join(), /Purge|Change settings|Redrive/);
   await guest.page.close();
   await hasDepth(3);

@@ -115,13 +115,27 @@ test("a record is sent again with the same bytes, except for its edits", async (
     if (value === long) assert.equal(await tab.page.locator("[name=value]").inputValue(), long.replaceAll("\r", ""));
     if (value === escaped) assert.equal(await tab.page.locator("[name=value]").inputValue(), `"Müller"`);
     await tab.fill({ Value: text, "Headers to add": "try=2" });
-    await tab.page.getByRole("checkbox", { name: "trace" }).uncheck();
+    for (const box of await tab.page.getByRole("checkbox", { name: "trace" }).all()) await box.uncheck();
     await tab.screenshot(`resend-${offset}`);
     await tab.press("Send");
     await tab.see(`Sent to originals, partition 0, offset ${cases.length + offset}.`);
     const headers = [HEADERS[1], { key: "try", value: "2" }];
     assert.deepEqual(await stored("originals", cases.length + offset), { key, value: edited, headers });
   }
+});
+
+test("each header is edited in its own form, and the others of its name stay", async () => {
+  await create("traced", [{ value: "a", headers: HEADERS }]);
+  await open("traced", 0);
+  await tab.press("Send again");
+  await tab.fill({ "Headers to add": "trace=00 00 00 03" });
+  await tab.press("Send");
+  await tab.see("Header trace is binary.");
+  await tab.fill({ "Headers to add": "", "Header 1": "ff 00 00 03" });
+  await tab.press("Send");
+  await tab.see("Sent to traced, partition 0, offset 1.");
+  const headers = [HEADERS[1], { key: "trace", value: binary("ff000003") }, HEADERS[2]];
+  assert.deepEqual((await stored("traced", 1)).headers, headers);
 });
 
 test("sending again needs Read on the source, Write on the target, and the record that was shown", async () => {

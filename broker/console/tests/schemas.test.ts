@@ -57,6 +57,18 @@ test("a subject shows its versions, references, level and differences", async ()
   await tab.see(`"cents"`);
 });
 
+test("a registration that changes nothing says so, and a syntax error is no incompatibility", async () => {
+  const body = (schema: string) => ({ schema_type: "AVRO", schema });
+  const { summary } = await node.call("POST", "subject?name=shared/money", body(JSON.stringify(MONEY)));
+  assert.match(summary, /^Nothing has changed.* the latest version stays 1\.$/);
+  const check = (schema: string) => node.call("POST", "subject/check?name=shared/money", body(schema));
+  assert.equal((await check("{")).is_invalid, true);
+  const { is_compatible, is_invalid } = await check('"string"');
+  assert.deepEqual([is_compatible, is_invalid], [false, undefined]);
+  const growth = await node.callAs("admin", "PATCH", "topic?name=_schemas", { partitions: 2 });
+  assert.match(growth.body, /only partition of this topic/);
+});
+
 test("the produce form encodes, and the message browser decodes and links to the schema", async () => {
   await tab.go("topic?name=orders");
   await tab.see(`{"customer":"ann","total":{"cents":21}}`);
@@ -72,7 +84,7 @@ test("the produce form encodes, and the message browser decodes and links to the
   await tab.fill({ Contains: `"cents":9007199254740993` });
   await tab.press("Search");
   await tab.see("1 record of 2 read");
-  await tab.row("plain").getByRole("button").click();
+  await tab.row("plain").getByTitle("Show the record").click();
   await tab.see(`"cents": 9007199254740993`);
   await tab.screenshot("decoded-record");
   await tab.press("Hex");
@@ -99,7 +111,7 @@ test("a user who may not read the schema sees the bytes and the reason, until an
   await guest.follow("Schemas");
   await guest.see("No subjects");
   await guest.go("topic?name=orders");
-  await guest.row("Not decoded 00 00 00 00 02 06 61 6e 6e").getByRole("button").click();
+  await guest.row("Not decoded 00 00 00 00 02 06 61 6e 6e").getByTitle("Show the record").click();
   await guest.see(/Not decoded\. Schema 2/);
   await guest.screenshot("not-decoded");
   await tab.go("acls");

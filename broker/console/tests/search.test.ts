@@ -206,6 +206,38 @@ test("a search names the field that no record had, and downloads what the CLI pr
   assert.deepEqual(JSON.parse(readFileSync(await file.path(), "utf8")), JSON.parse(printed));
 });
 
+test("a download covers all matches, also beyond those that the page keeps", async () => {
+  await search(tab, "events", { Contains: "Meier" });
+  const [file] = await Promise.all([tab.page.waitForEvent("download"), tab.press("Download all")]);
+  const lines = readFileSync(await file.path(), "utf8")
+    .trim()
+    .split("\n");
+  assert.deepEqual([lines.length, new Set(lines).size], [EVENTS - 1, EVENTS - 1]);
+});
+
+test("a start time leaves out earlier records, and must be before the end", async () => {
+  await node.call("POST", "topics", { name: "late", configs: { "retention.ms": "-1" } });
+  const records = [1, -1, 2].map((minute) => ({ key: `minute ${minute}`, timestamp: START + minute * 60_000 }));
+  await node.call("POST", "records?topic=late", records);
+  await search(tab, "late", { "Local time": "2020-01-01T00:00" });
+  await eventually(async () => assert.deepEqual(await keys(tab), ["minute 1", "minute 2"]));
+  await tab.page.locator("[name=until]").fill("2019-12-31T00:00");
+  await tab.press("Search");
+  await tab.see("The end must be after the start.");
+});
+
+test("a shared time stays the same in the hour that repeats when clocks go back", async () => {
+  const page = await browser.newPage({ timezoneId: "Europe/Berlin" });
+  const berlin = new Tab(page, node);
+  const at = "2020-10-25T01:30:00.000Z";
+  await berlin.go(`topic?name=late&position=timestamp&at=${at}`);
+  await berlin.logIn("admin");
+  const [request] = await Promise.all([page.waitForRequest(/records\/(read|search)/), berlin.press("Search")]);
+  assert.deepEqual(request.postDataJSON().position, { timestamp: Date.parse(at) });
+  assert.ok(page.url().includes(encodeURIComponent(at)), page.url());
+  await page.close();
+});
+
 test("a search fetches a topic about once", async () => {
   const bytes = async (direction: string) => {
     const series = new RegExp(`brokertopicmetrics_bytes${direction}_total\\{topic="events"\\} (\\S+)`);

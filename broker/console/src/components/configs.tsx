@@ -1,32 +1,50 @@
 // The configs of a topic or a broker.
-import { call, url, useQuery } from "../api";
-import { words } from "../format";
+import { url, useQuery } from "../api";
+import { withUnit, words } from "../format";
 import { right } from "../rights";
 import type { ConfigEntry } from "../types";
-import { Action, Field, Form } from "./forms";
+import { Action, Field, type Planned, PlannedForm } from "./forms";
 import { Badge, Card, Loaded } from "./layout";
 import { actions, Table, text } from "./table";
+
+const CLUSTER = "configs?cluster=true";
+
+export function ConfigValue({ name, value }: { name: string; value: string | null }) {
+  const readable = withUnit(name, value);
+  return (
+    <>
+      <code class="wrap">{value}</code>
+      {readable && <span class="muted"> ({readable})</span>}
+    </>
+  );
+}
+
+const set = (path: string, key: string, value: string | null): Planned => ({
+  method: "PATCH",
+  path,
+  body: { [key]: value },
+  done: `Updated ${key}${path === CLUSTER ? " for all brokers" : ""}.`,
+});
 
 export function Configs({ kind, name }: { kind: "topic" | "broker"; name: string }) {
   const path = url("configs", { [kind]: name });
   const query = useQuery<ConfigEntry[]>(path);
   const rank = ({ source }: ConfigEntry) => (source === kind ? 0 : source === "default" ? 2 : 1);
-  const set = async (key: string, value: string | null) => {
-    await call("PATCH", path, { [key]: value });
-    return `Updated ${key}.`;
-  };
   const needs = [kind === "topic" ? right("alter_configs", "topic", name) : right("alter_configs", "cluster")];
   const buttons = (entry: ConfigEntry) => (
     <>
-      {entry.source === kind && (
+      {(entry.source === kind || (kind === "broker" && entry.source === "cluster")) && (
         <Action label="Reset" title={`Reset ${entry.name}`} needs={needs}>
-          <Form button="Reset" submit={() => set(entry.name, null)}>
-            <p>The {kind} will use the default instead.</p>
-          </Form>
+          <PlannedForm button="Reset" request={() => set(entry.source === kind ? path : CLUSTER, entry.name, null)}>
+            <p>{entry.source === kind ? `The ${kind}` : "All brokers"} will use the default instead.</p>
+          </PlannedForm>
         </Action>
       )}
       <Action label="Edit" title={`Edit ${entry.name}`} needs={needs}>
-        <Form button="Save" submit={(field) => set(entry.name, field("value"))}>
+        <PlannedForm
+          button="Save"
+          request={(field) => set(field("scope") === "cluster" ? CLUSTER : path, entry.name, field("value"))}
+        >
           <Field label="Value">
             {entry.sensitive ? (
               <input name="value" type="password" required />
@@ -34,7 +52,17 @@ export function Configs({ kind, name }: { kind: "topic" | "broker"; name: string
               <input name="value" defaultValue={entry.value ?? ""} />
             )}
           </Field>
-        </Form>
+          {kind === "broker" && (
+            <Field label="Applies to">
+              <select name="scope">
+                <option value="cluster">All brokers</option>
+                <option value="broker" {...(entry.source === kind && { defaultSelected: true })}>
+                  Only broker {name}
+                </option>
+              </select>
+            </Field>
+          )}
+        </PlannedForm>
       </Action>
     </>
   );
@@ -51,8 +79,7 @@ export function Configs({ kind, name }: { kind: "topic" | "broker"; name: string
               text(
                 "Value",
                 (entry) => entry.value,
-                (entry) =>
-                  entry.sensitive ? <span class="muted">hidden</span> : <code class="wrap">{entry.value}</code>,
+                (entry) => (entry.sensitive ? <span class="muted">hidden</span> : <ConfigValue {...entry} />),
               ),
               text(
                 "Source",

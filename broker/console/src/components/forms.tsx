@@ -1,12 +1,12 @@
 // Forms and dialogs. The browser's <dialog> traps the focus, closes on Escape and returns the focus afterwards.
 import type { ComponentChildren as Children } from "preact";
 import { useId, useLayoutEffect, useRef, useState } from "preact/hooks";
-import { refresh, toFailure } from "../api";
+import { call, change, refresh, toFailure } from "../api";
 import { words } from "../format";
 import { type Need, useAllowed } from "../rights";
-import type { Failure } from "../types";
-import { Alert } from "./layout";
-import { announce } from "./toast";
+import type { Failure, Plan } from "../types";
+import { Alert, Warning } from "./layout";
+import { announce, announceFailure } from "./toast";
 
 /** Returns the text of a form field. */
 export type Fields = (name: string) => string;
@@ -139,6 +139,7 @@ interface FormProps {
 export function Form({ button, destructive, standalone, submit, children }: FormProps) {
   const [state, setState] = useState<{ busy?: boolean; error?: Failure }>({});
   const run = async (form: HTMLFormElement) => {
+    const title = form.closest("dialog")?.querySelector("h2")?.textContent ?? button;
     setState({ busy: true });
     try {
       const confirmation = await submit(fieldsOf(form));
@@ -148,7 +149,10 @@ export function Form({ button, destructive, standalone, submit, children }: Form
       announce(confirmation);
       refresh();
     } catch (error) {
-      setState({ error: toFailure(error) });
+      const failure = toFailure(error);
+      setState({ error: failure });
+      // The user has closed the dialog meanwhile.
+      if (!form.isConnected) announceFailure(`${title} failed. ${failure.message}`);
     }
   };
   return (
@@ -172,5 +176,70 @@ export function Form({ button, destructive, standalone, submit, children }: Form
         </button>
       </div>
     </form>
+  );
+}
+
+/** A call whose route has a plan, and the confirmation to show after it. */
+export interface Planned {
+  method: string;
+  path: string;
+  body?: unknown;
+  done: string;
+  after?: () => void;
+}
+
+const planOf = ({ method, path, body }: Omit<Planned, "done">) =>
+  call<Plan>(method, `${path}${path.includes("?") ? "&" : "?"}dry_run=true`, body);
+
+function PlanView({ plan: { changes, warnings } }: { plan: Plan }) {
+  return (
+    <div class="stack" role="alert">
+      {changes.map((text) => (
+        <p>{text}</p>
+      ))}
+      {warnings.map((text) => (
+        <Warning text={text} />
+      ))}
+    </div>
+  );
+}
+
+interface PlannedProps extends Omit<FormProps, "submit" | "children"> {
+  request: (field: Fields) => Planned;
+  /** A call that the fields do not change. Its plan is shown from the start. */
+  known?: Omit<Planned, "done">;
+  children?: Children;
+}
+
+/** Asks the node for its plan first. A plan with warnings is applied only once the user has seen it. */
+export function PlannedForm({ button, destructive, request, known, children }: PlannedProps) {
+  const [shown, setShown] = useState<Plan>();
+  useLayoutEffect(() => {
+    // The submission reports a failure.
+    if (known) planOf(known).then(setShown, () => undefined);
+  }, []);
+  const submit = async (field: Fields) => {
+    const planned = request(field);
+    const plan = await planOf(planned);
+    if (plan.changes.length === 0) return "Nothing has changed, because it is so already.";
+    // Counts in the warnings change while records arrive.
+    const gist = (it?: Plan) => JSON.stringify([it?.changes, it?.warnings.map((text) => text.replace(/[\d.]+/g, ""))]);
+    if ((plan.warnings.length > 0 || (known && shown)) && gist(plan) !== gist(shown)) {
+      setShown(plan);
+      return null;
+    }
+    await change(planned.method, planned.path, planned.body);
+    planned.after?.();
+    return planned.done;
+  };
+  const isAsking = !known && shown !== undefined;
+  return (
+    <div onInput={() => known || setShown(undefined)}>
+      <Form button={isAsking ? "Confirm" : button} destructive={destructive || isAsking} submit={submit}>
+        {known && shown && <PlanView plan={shown} />}
+        {children}
+        {isAsking && <PlanView plan={shown} />}
+      </Form>
+    </div>
   );
 }

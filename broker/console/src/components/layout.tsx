@@ -1,5 +1,5 @@
 // The building blocks of a page, and its loading, empty and error states.
-import type { ComponentChildren as Children } from "preact";
+import { type ComponentChildren as Children, createContext } from "preact";
 import { useEffect } from "preact/hooks";
 import { type Query, refresh } from "../api";
 import { sentence } from "../format";
@@ -7,6 +7,15 @@ import { escapeOverrides } from "../overrides";
 import type { Failure } from "../types";
 
 export type Tone = "good" | "warn" | "bad" | "plain";
+
+/** Whether this node's metadata is current. Without a quorum, it shows the cluster as it was. */
+export const IsCurrent = createContext(true);
+
+/** Shows the parts of a message that are in backticks as code. */
+export const withCode = (text: string) =>
+  text.split(/`([^`]+)`/).map((part, index) => (index % 2 ? <code>{part}</code> : part));
+
+export const Warning = ({ text }: { text: string }) => <p class="notice warn">{withCode(text)}</p>;
 
 export function Page(props: {
   title: string;
@@ -76,7 +85,7 @@ export function Empty({ title, children }: { title: string; children?: Children 
 export function Alert({ error }: { error?: Failure | null }) {
   return error ? (
     <p role="alert" class="notice bad">
-      {error.message}
+      {withCode(error.message)}
     </p>
   ) : null;
 }
@@ -92,7 +101,7 @@ export function ErrorState({ error, retry = refresh }: { error: Failure; retry?:
   return (
     <div class="empty" role="alert">
       <strong>{ERROR_TITLES[error.kind] ?? "The request failed"}</strong>
-      <p>{sentence(error.message.replace(/permission denied; /i, ""))}</p>
+      <p>{withCode(sentence(error.message.replace(/permission denied; /i, "")))}</p>
       <button onClick={retry}>Try again</button>
     </div>
   );
@@ -112,7 +121,7 @@ export function Loaded<T>({ query: { data, error }, children }: { query: Query<T
     <>
       {error && (
         <p role="alert" class="notice warn">
-          Showing earlier data. {error.message}
+          Showing earlier data. {withCode(error.message)}
         </p>
       )}
       {children(data)}

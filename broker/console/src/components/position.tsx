@@ -1,6 +1,6 @@
 // Form fields for a place in a partition's log.
 import { useState } from "preact/hooks";
-import { dateTime } from "../format";
+import { dateTime, instant } from "../format";
 import type { Position } from "../types";
 import { Field, type Fields } from "./forms";
 
@@ -48,7 +48,7 @@ export function PositionFields({
   );
 }
 
-export const timePosition = (local: string): Position => ({ timestamp: Math.max(0, new Date(local).getTime()) });
+export const timePosition = (local: string): Position => ({ timestamp: Math.max(0, instant(local)) });
 
 export function positionOf(field: Fields): Position {
   switch (field("position")) {

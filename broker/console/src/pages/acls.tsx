@@ -1,5 +1,5 @@
 import { useState } from "preact/hooks";
-import { call, useQuery } from "../api";
+import { change, useQuery } from "../api";
 import { Action, Choice, Field, type Fields, Form } from "../components/forms";
 import { Badge, Card, Empty, Loaded, Page } from "../components/layout";
 import { actions, Table, text } from "../components/table";
@@ -30,15 +30,14 @@ function resourceOf(type: string, field: Fields) {
 function AclForm() {
   const [type, setType] = useState("topic");
   const submit = async (field: Fields) => {
-    const principal = field("principal").trim();
     const acl: Acl = {
-      principal: principal.includes(":") ? principal : `User:${principal}`,
+      principal: field("principal"),
       host: field("host").trim() || "*",
       ...resourceOf(type, field),
       operation: field("operation"),
       permission: field("permission"),
     };
-    await call("POST", "acls", [acl]);
+    await change("POST", "acls", [acl]);
     return "Created the ACL.";
   };
   return (
@@ -76,7 +75,7 @@ function AclForm() {
 
 function DeleteAcl({ acl }: { acl: Acl }) {
   const submit = async () => {
-    await call("DELETE", "acls", [acl]);
+    await change("DELETE", "acls", [acl]);
     return "Deleted the ACL.";
   };
   return (

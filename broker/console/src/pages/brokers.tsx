@@ -26,8 +26,13 @@ export function BrokerTable({ brokers, activity }: { brokers: Broker[]; activity
         ),
         text(
           "State",
-          ({ fenced }) => Number(fenced),
-          ({ fenced }) => (fenced ? <Badge tone="bad">Fenced</Badge> : <Badge tone="good">Online</Badge>),
+          ({ responds }) => Number(!responds),
+          ({ fenced, responds }) =>
+            responds ? (
+              <Badge tone="good">Online</Badge>
+            ) : (
+              <Badge tone="bad">{fenced ? "Fenced" : "Not responding"}</Badge>
+            ),
         ),
         text("Address", ({ host, port }) => `${host.includes(":") ? `[${host}]` : host}:${port}`),
         text("Rack", ({ rack }) => rack),

@@ -1,14 +1,16 @@
 // A queue's dead letters with their causes, and the redrive of chosen ones.
-import { useState } from "preact/hooks";
-import { call, url, useQuery } from "../api";
-import { Action, Form } from "../components/forms";
-import { Badge, Card, Empty, Loaded } from "../components/layout";
+import { useEffect, useState } from "preact/hooks";
+import { call, change, toFailure, url, useQuery } from "../api";
+import { Action, Form, fieldsOf } from "../components/forms";
+import { Badge, Card, Empty, Loaded, Loading } from "../components/layout";
 import { number, Table, text } from "../components/table";
+import { announceFailure } from "../components/toast";
 import { COPY_CAUTION, UncommittedBadge } from "../components/uncommitted";
 import { dateTime, plural } from "../format";
 import { preview, readable } from "../payload";
 import { right, useAllowed } from "../rights";
-import type { DeadLetter, DeadLetterPage, Payload, Queue, RedriveTotals } from "../types";
+import type { DeadLetter, DeadLetterPage, KafkaRecord, Payload, Queue, RecordPage, RedriveTotals } from "../types";
+import { RecordDialog } from "./record";
 
 /** The most dead letters that the node takes in one call. */
 const MAX_PER_CALL = 50;
@@ -23,7 +25,29 @@ const redriveNeeds = ({ topics, dead_letter_topic }: Queue) =>
     right(operation, "topic", `${dead_letter_topic}.redrives`),
   ]);
 
-function Letters({ queue, page }: { queue: Queue; page: DeadLetterPage }) {
+/** A page has only the start of each letter. */
+async function readWhole(topic: string, { partition, offset }: DeadLetter) {
+  const body = { partitions: [partition], position: { offset }, limit: 1, decode: true, guess_types: true };
+  const [record] = (await call<RecordPage>("POST", url("records/read", { topic }), body)).records;
+  if (record?.offset !== offset) throw new Error("The topic no longer has this dead letter.");
+  return record;
+}
+
+function Letters({
+  queue,
+  page,
+  isSearch,
+  isWhole,
+}: {
+  queue: Queue;
+  page: DeadLetterPage;
+  isSearch: boolean;
+  isWhole: boolean;
+}) {
+  const topic = queue.dead_letter_topic ?? "";
+  const [opened, setOpened] = useState<KafkaRecord>();
+  const open = (letter: DeadLetter) =>
+    readWhole(topic, letter).then(setOpened, (error) => announceFailure(toFailure(error).message));
   const needs = redriveNeeds(queue);
   const mayRedrive = useAllowed(needs);
   const [chosenIds, setChosenIds] = useState<string[]>([]);
@@ -36,7 +60,9 @@ function Letters({ queue, page }: { queue: Queue; page: DeadLetterPage }) {
     let [sent, unavailable] = [0, 0];
     for (let at = 0; at < places.length; at += MAX_PER_CALL) {
       const path = url("queue/redrive", { name: queue.name });
-      const totals = await call<RedriveTotals>("POST", path, places.slice(at, at + MAX_PER_CALL));
+      const totals = await change<RedriveTotals>("POST", path, places.slice(at, at + MAX_PER_CALL)).catch((error) => {
+        throw sent > 0 ? new Error(`Sent ${plural(sent, "job")} back. Then: ${toFailure(error).message}`) : error;
+      });
       sent += totals.sent;
       unavailable += totals.unavailable;
     }
@@ -61,7 +87,7 @@ function Letters({ queue, page }: { queue: Queue; page: DeadLetterPage }) {
     );
   const tools = (
     <div class="row">
-      {pending.length > 0 && <button onClick={() => setChosenIds(pending.map(id))}>Choose all</button>}
+      {pending.length > 0 && <button onClick={() => setChosenIds(pending.map(id))}>Choose all {pending.length}</button>}
       <Action label="Redrive" needs={needs}>
         <Form
           button="Redrive"
@@ -78,57 +104,107 @@ function Letters({ queue, page }: { queue: Queue; page: DeadLetterPage }) {
     </div>
   );
   return (
-    <Table<DeadLetter>
-      rows={page.letters}
-      id={id}
-      search="Search dead letters"
-      tools={page.letters.length > 0 && mayRedrive && tools}
-      empty={<Empty title={page.older === null ? "No dead letters" : "No dead letters on this page"} />}
-      columns={[
-        { title: mayRedrive ? "Choose" : "State", cell: choice },
-        text("Failed at", (letter) => dateTime(letter.timestamp)),
-        {
-          title: "Reason",
-          class: "wrap",
-          value: (letter) => letter.reason,
-          cell: (letter) => (
-            <>
-              {letter.reason ?? "–"}
-              <UncommittedBadge transaction={letter.transaction} />
-            </>
+    <>
+      {page.letters.length > 0 && mayRedrive && <div class="toolbar">{tools}</div>}
+      {opened && (
+        <RecordDialog topic={topic} record={opened} initialFormat="Auto" onClose={() => setOpened(undefined)} />
+      )}
+      <Table<DeadLetter>
+        rows={page.letters}
+        id={id}
+        empty={<Empty title={`No ${isSearch ? "matches" : "dead letters"}${isWhole ? "" : " on this page"}`} />}
+        columns={[
+          { title: mayRedrive ? "Choose" : "State", cell: choice },
+          text(
+            "Failed at",
+            (letter) => letter.timestamp,
+            (letter) => (
+              <button class="link" title="Open the dead letter" onClick={() => open(letter)}>
+                {dateTime(letter.timestamp)}
+              </button>
+            ),
           ),
-        },
-        number("Deliveries", (letter) => letter.deliveries),
-        text("Key", (letter) => shown(letter.key)),
-        { title: "Value", class: "wrap", value: (letter) => shown(letter.value) },
-      ]}
-    />
+          {
+            title: "Reason",
+            class: "wrap",
+            value: (letter) => letter.reason,
+            cell: (letter) => (
+              <>
+                {letter.reason ?? "–"}
+                <UncommittedBadge transaction={letter.transaction} />
+              </>
+            ),
+          },
+          number("Deliveries", (letter) => letter.deliveries),
+          text("Key", (letter) => shown(letter.key)),
+          { title: "Value", class: "wrap", value: (letter) => shown(letter.value) },
+        ]}
+      />
+    </>
   );
 }
 
-function LetterPage({ queue, before, go }: { queue: Queue; before?: number; go: (before?: number) => void }) {
-  const query = useQuery<DeadLetterPage>(
-    url(
-      "queue/dead-letters",
-      before === undefined ? { name: queue.name } : { name: queue.name, before: String(before) },
-    ),
-    10_000,
-  );
+/** The letters that contain `filter`, below the offset `before`. */
+interface Place {
+  filter: string;
+  before?: number;
+  /** Whether the user has left newer letters behind. A search skips its empty pages by itself. */
+  hasNewer?: boolean;
+}
+
+function LetterPage({ queue, place, go }: { queue: Queue; place: Place; go: (place: Place) => void }) {
+  const { filter, before, hasNewer } = place;
+  const parameters = {
+    name: queue.name,
+    ...(filter && { filter }),
+    ...(before !== undefined && { before: String(before) }),
+  };
+  const query = useQuery<DeadLetterPage>(url("queue/dead-letters", parameters), 10_000);
   const older = query.data?.older ?? undefined;
-  const paging = (
-    <div class="row">
-      {before !== undefined && <button onClick={() => go()}>Newest</button>}
-      {older !== undefined && <button onClick={() => go(older)}>Older</button>}
-    </div>
-  );
+  const goesOn = filter !== "" && older !== undefined && query.data?.letters.length === 0;
+  useEffect(() => {
+    if (goesOn) go({ ...place, before: older });
+  }, [goesOn]);
+  if (goesOn) return <Loading />;
   return (
-    <Card title="Dead letters" aside={paging}>
-      <Loaded query={query}>{(page) => <Letters queue={queue} page={page} />}</Loaded>
-    </Card>
+    <>
+      <Loaded query={query}>
+        {(page) => (
+          <Letters queue={queue} page={page} isSearch={filter !== ""} isWhole={!hasNewer && older === undefined} />
+        )}
+      </Loaded>
+      {(hasNewer || older !== undefined) && (
+        <footer>
+          {filter && older !== undefined && <span class="muted">Older dead letters may match too.</span>}
+          {hasNewer && <button onClick={() => go({ filter })}>Newest</button>}
+          {older !== undefined && <button onClick={() => go({ filter, before: older, hasNewer: true })}>Older</button>}
+        </footer>
+      )}
+    </>
   );
 }
 
 export function DeadLetters({ queue }: { queue: Queue }) {
-  const [before, setBefore] = useState<number>();
-  return <LetterPage key={before} queue={queue} before={before} go={setBefore} />;
+  const [place, setPlace] = useState<Place>({ filter: "" });
+  return (
+    <Card title="Dead letters">
+      <form
+        class="toolbar"
+        onSubmit={(event) => {
+          event.preventDefault();
+          setPlace({ filter: fieldsOf(event.currentTarget)("filter").trim() });
+        }}
+      >
+        <input
+          name="filter"
+          type="search"
+          aria-label="Search dead letters"
+          placeholder="Text in the key, value or reason"
+          onInput={({ currentTarget }) => currentTarget.value || setPlace({ filter: "" })}
+        />
+        <button>Search</button>
+      </form>
+      <LetterPage key={JSON.stringify(place)} queue={queue} place={place} go={setPlace} />
+    </Card>
+  );
 }

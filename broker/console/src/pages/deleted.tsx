@@ -1,6 +1,6 @@
 // The recoverable topics, below the list of topics.
-import { call, url, useQuery } from "../api";
-import { Action, Field, type Fields, Form } from "../components/forms";
+import { change, url, useQuery } from "../api";
+import { Action, Field, type Fields, Form, PlannedForm } from "../components/forms";
 import { Alert, Badge, Card } from "../components/layout";
 import { actions, number, Table, text } from "../components/table";
 import { count, dateTime } from "../format";
@@ -25,19 +25,19 @@ const undeleteNeeds = (name: string) => [
 
 function Actions({ topic }: { topic: DeletedTopic }) {
   const { id } = topic;
-  const undelete = async (field: Fields) => {
+  const path = url("deleted-topic/undelete", { id });
+  const undelete = (field: Fields) => {
     const name = field("name").trim();
-    await call("POST", url("deleted-topic/undelete", { id }), { name, force: field("force") === "on" });
-    return `Undeleted topic ${name}.`;
+    return { method: "POST", path, body: { name, force: field("force") === "on" }, done: `Undeleted topic ${name}.` };
   };
   const purge = async () => {
-    await call("DELETE", url("deleted-topic", { id }));
+    await change("DELETE", url("deleted-topic", { id }));
     return `Purged topic ${topic.name}.`;
   };
   return (
     <>
       <Action label="Undelete" title={`Undelete ${topic.name}`} needs={undeleteNeeds(topic.name)}>
-        <Form button="Undelete" submit={undelete}>
+        <PlannedForm button="Undelete" known={{ method: "POST", path, body: { name: topic.name } }} request={undelete}>
           <p>The topic returns with its records, configs and group offsets. If its name is taken, choose another.</p>
           <Field label="Name">
             <input name="name" defaultValue={topic.name} required autocomplete="off" />
@@ -48,7 +48,7 @@ function Actions({ topic }: { topic: DeletedTopic }) {
               Undelete although records may be missing
             </label>
           )}
-        </Form>
+        </PlannedForm>
       </Action>
       <Action label="Purge" title={`Purge ${topic.name}`} kind="danger" needs={[right("delete", "topic", topic.name)]}>
         <Form button="Purge" destructive submit={purge}>

@@ -1,5 +1,5 @@
 import { useMemo, useState } from "preact/hooks";
-import { call, url, useQuery } from "../api";
+import { call, change, url, useQuery } from "../api";
 import { Chart } from "../components/chart";
 import { Action, Field, type Fields, Form } from "../components/forms";
 import { Alert, Card, Empty, Loaded, Page, Stats } from "../components/layout";
@@ -17,13 +17,20 @@ function ResetForm({ group: { name, offsets, members } }: { group: Group }) {
     const [topic, partition] = [field("topic"), field("partition")];
     if (partition && !topic) throw new Error("Choose the topic that the partition belongs to.");
     const topics = topic ? [{ topic, partitions: partition ? [Number(partition)] : [] }] : [];
-    const result = await call<ResetPlan>("POST", url("group/reset", { name }), {
-      topics,
-      position: positionOf(field),
-      dry_run: !plan,
-    });
-    setPlan(result);
-    return plan ? `Reset ${plural(result.changes.length, "offset")}.` : null;
+    const path = url("group/reset", { name });
+    if (!plan) {
+      setPlan(await call<ResetPlan>("POST", path, { topics, position: positionOf(field), dry_run: true }));
+      return null;
+    }
+    // The same position could lead to other offsets by now.
+    const offsets = [...Map.groupBy(plan.changes, (it) => it.topic)].map(([topic, changes]) => [
+      topic,
+      Object.fromEntries(changes.map(({ partition, to }) => [partition, to])),
+    ]);
+    const { changes } = await change<ResetPlan>("POST", path, { offsets: Object.fromEntries(offsets) });
+    const moved = changes.filter(({ to }, index) => to !== plan.changes[index]?.to).length;
+    const remark = moved > 0 ? ` ${count(moved)} had left the log, and went to its nearest offset.` : "";
+    return `Reset ${plural(changes.length, "offset")}.${remark}`;
   };
   return (
     <Form button={plan ? "Reset" : "Preview"} destructive={!!plan} submit={submit}>
@@ -80,7 +87,7 @@ function WaitingJobs({ group: { name, offsets, lag } }: { group: Group }) {
 function GroupActions({ group }: { group: Group }) {
   const topics = [...new Set(group.offsets.map(({ topic }) => topic))];
   const remove = async () => {
-    await call("DELETE", url("group", { name: group.name }));
+    await change("DELETE", url("group", { name: group.name }));
     location.hash = "#/groups";
     return `Deleted group ${group.name}.`;
   };

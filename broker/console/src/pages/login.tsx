@@ -3,7 +3,7 @@ import { call, refresh } from "../api";
 import { Field, type Fields, Form } from "../components/forms";
 import type { Session } from "../types";
 
-export function Login({ session: { methods } }: { session: Session }) {
+export function Login({ session: { methods }, hasEnded }: { session: Session; hasEnded: boolean }) {
   const [hasPassword, hasToken] = [methods.includes("password"), methods.includes("token")];
   const [usesToken, setUsesToken] = useState(!hasPassword);
   const submit = async (field: Fields) => {
@@ -23,6 +23,12 @@ export function Login({ session: { methods } }: { session: Session }) {
           <h1>Log in to goatQ</h1>
           <p class="muted">Use your Kafka credentials. Your ACLs apply here too.</p>
         </div>
+        {hasEnded && (
+          <p role="alert" class="notice warn">
+            Your session has ended, because it has expired, the node has restarted, or your password or user has
+            changed.
+          </p>
+        )}
         {!isSecureContext && <p class="notice warn">This connection is not encrypted.</p>}
         {methods.includes("certificate") && (
           <p>Install your client certificate in this browser, then reload the page.</p>

@@ -1,20 +1,31 @@
 // The message browser.
 import { useEffect, useMemo, useState } from "preact/hooks";
 import { savedSearch, saveSearch } from "../address";
+import { toFailure } from "../api";
 import { TypeOptions } from "../components/data-types";
 import { Field, type Fields, fieldsOf } from "../components/forms";
 import { Highlight, highlightOf } from "../components/highlight";
 import { Alert, Badge, Card, Empty, ErrorState, Loading } from "../components/layout";
 import { PositionFields, positionOf, timePosition } from "../components/position";
 import { Table, text } from "../components/table";
+import { announce, announceFailure } from "../components/toast";
 import { UncommittedBadge } from "../components/uncommitted";
 import { download, jsonLine } from "../download";
 import { count, dateTime, plural } from "../format";
 import { MAX_FILTER_BYTES, searchText } from "../pasted";
 import type { Format } from "../payload";
-import { hasFilter, lookback, PAGE_RECORDS, type Read, type Results, type Search, useRecords } from "../reader";
+import {
+  hasFilter,
+  lookback,
+  PAGE_RECORDS,
+  type Read,
+  readAll,
+  type Results,
+  type Search,
+  useRecords,
+} from "../reader";
 import { right, useAllowed } from "../rights";
-import type { KafkaRecord, Part } from "../types";
+import type { KafkaRecord, Part, Position } from "../types";
 import { FormatPicker, Preview, RecordDialog } from "./record";
 
 function searchOf(field: Fields, partitionCount: number): Search {
@@ -32,13 +43,17 @@ function searchOf(field: Fields, partitionCount: number): Search {
     key_type: field("key_type") || undefined,
     value_type: field("value_type") || undefined,
   };
-  if (filter || where || field("until")) {
+  // Only a read with an end leaves out the earlier records that follow the first one of that time.
+  if (filter || where || field("until") || field("position") === "timestamp") {
     const until = field("until") ? timePosition(field("until")) : "end";
     return position === "end" ? { ...search, position: "start", until, backward: true } : { ...search, until };
   }
   const each = Math.max(1, Math.floor(PAGE_RECORDS / (partitions.length || partitionCount)));
   return position === "end" ? { ...search, position: { shift: -each } } : search;
 }
+
+const timeOf = (position?: Position) =>
+  typeof position === "object" && "timestamp" in position ? position.timestamp : NaN;
 
 function summary({ search, mode }: Read, { records, found, scanned, at_end, progress }: Results): string {
   const shown = progress || hasFilter(search) ? found : records.length;
@@ -94,6 +109,37 @@ function Download({ topic, records }: { topic: string; records: KafkaRecord[] })
   return <button onClick={() => download(lines(), `${topic}.jsonl`)}>Download {count(records.length)}</button>;
 }
 
+/** The browser holds the file until it is complete. */
+const MAX_DOWNLOAD_BYTES = 1e9;
+
+function DownloadAll({ topic, search }: { topic: string; search: Search }) {
+  const [running, setRunning] = useState<{ request: AbortController; found: number }>();
+  useEffect(() => () => running?.request.abort(), [running?.request]);
+  const run = async () => {
+    const request = new AbortController();
+    const parts: Blob[] = [];
+    let [found, unchecked, size] = [0, 0, 0];
+    setRunning({ request, found });
+    try {
+      for await (const page of readAll(topic, search, request.signal)) {
+        const part = new Blob(page.records.map(jsonLine));
+        if ((size += part.size) > MAX_DOWNLOAD_BYTES) throw new Error("It exceeds 1 GB; use `goatq topic consume`.");
+        parts.push(part);
+        unchecked += page.unchecked;
+        setRunning({ request, found: (found += page.records.length) });
+      }
+      download(parts, `${topic}.jsonl`);
+      const remark = unchecked > 0 ? ` The filter could not check ${count(unchecked)} more.` : "";
+      announce(`Downloaded ${plural(found, "record")}.${remark}`);
+    } catch (error) {
+      if (!request.signal.aborted) announceFailure(`The download failed. ${toFailure(error).message}`);
+    }
+    setRunning(undefined);
+  };
+  if (!running) return <button onClick={run}>Download all</button>;
+  return <button onClick={() => running.request.abort()}>Cancel the download at {count(running.found)}</button>;
+}
+
 function TypeField({ label, part, initial }: { label: string; part: Part; initial: Fields }) {
   const [type, setType] = useState(initial(`${part}_type`));
   return (
@@ -137,7 +183,12 @@ function RecordTable({
         text(
           "Time",
           (row) => row.timestamp,
-          (row) => dateTime(row.timestamp),
+          // A narrow screen shows only the first columns.
+          (row) => (
+            <button class="link" title="Open" tabIndex={-1} onClick={() => open(row)}>
+              {dateTime(row.timestamp)}
+            </button>
+          ),
         ),
         text("Partition", (row) => row.partition),
         text(
@@ -182,9 +233,12 @@ export function Messages({
   const [read, setRead] = useState<Read>({ search: searchOf(initial, partitions), mode: "page" });
   const [format, setFormat] = useState<Format>("Auto");
   const [selected, select] = useState<KafkaRecord>();
+  // Where a search goes on after the live tail.
+  const [interrupted, setInterrupted] = useState<Results>();
   const { page, error, busy } = useRecords(topic, read);
   const highlight = useMemo(() => highlightOf(read.search), [read.search]);
   const mayRead = useAllowed([right("read", "topic", topic)]);
+  const isInverted = timeOf(read.search.until) <= timeOf(read.search.position);
   const isLive = read.mode === "tail";
   const hasBegun = read.search.until !== undefined && (busy || read.mode === "stopped");
   const isUnfinished = !isLive && (page ? page.progress !== undefined && !page.at_end : hasBegun);
@@ -196,14 +250,16 @@ export function Messages({
   }, []);
 
   const toggleTail = (form: HTMLFormElement | null) => {
+    if (isLive && page && interrupted) {
+      const { cursor, progress, at_end } = interrupted;
+      return setRead({ ...read, earlier: { ...page, cursor, progress, at_end }, mode: "stopped" });
+    }
     if (isLive || !form) return setRead({ ...read, earlier: page, mode: "paused" });
     saveSearch(topic, fieldsOf(form));
     const search = searchOf(fieldsOf(form), partitions);
-    setRead({
-      search,
-      earlier: JSON.stringify(search) === JSON.stringify(read.search) ? page : undefined,
-      mode: "tail",
-    });
+    const earlier = JSON.stringify(search) === JSON.stringify(read.search) ? page : undefined;
+    setInterrupted(isUnfinished ? earlier : undefined);
+    setRead({ search, earlier, mode: "tail" });
   };
 
   if (mayRead === false)
@@ -270,10 +326,11 @@ export function Messages({
           </button>
         </div>
       </form>
+      {isInverted && <Alert error={{ kind: "invalid", code: null, message: "The end must be after the start." }} />}
       {!page &&
         !isUnfinished &&
         (error ? <ErrorState error={error} retry={() => setRead({ ...read })} /> : <Loading />)}
-      {(page || isUnfinished) && (
+      {(page || isUnfinished) && !isInverted && (
         <>
           <Alert error={error} />
           <div class="toolbar">
@@ -296,6 +353,9 @@ export function Messages({
             </div>
             <div class="row">
               {page && page.records.length > 0 && <Download topic={topic} records={page.records} />}
+              {page && !isLive && (!page.at_end || page.found > page.records.length) && (
+                <DownloadAll key={JSON.stringify(read.search)} topic={topic} search={read.search} />
+              )}
               <FormatPicker format={format} set={setFormat} />
             </div>
           </div>

@@ -1,27 +1,31 @@
 import { useQuery } from "../api";
-import { Badge, Card, Empty, Loaded, Page, type Tone } from "../components/layout";
+import { Badge, Card, Empty, Loaded, Page, type Tone, Warning } from "../components/layout";
 import { PARTITION_COLUMNS, partitionId } from "../components/partitions";
 import { number, Table, text } from "../components/table";
 import { count } from "../format";
 import type { Mirror, MirrorPartition } from "../types";
 
-const TONES: Record<string, Tone> = { mirroring: "good", retrying: "warn", stopped: "bad" };
+const TONES: Record<string, Tone> = { mirroring: "good", retrying: "warn", degraded: "warn", stopped: "bad" };
 
 const badge = ({ state }: { state: string }) => <Badge tone={TONES[state]}>{state}</Badge>;
 
 function MirrorCard({ mirror }: { mirror: Mirror }) {
+  const worst = ["stopped", "retrying", "starting"].find((state) => mirror.partitions.some((it) => it.state === state));
+  const state = worst ?? (mirror.state === "mirroring" && mirror.problems.length > 0 ? "degraded" : mirror.state);
+  // The total counts a lag that is unknown as 1.
+  const isKnown = mirror.lag === mirror.partitions.reduce((total, { lag }) => total + (lag ?? 0), 0);
   return (
     <Card
       title={mirror.name}
       aside={
         <div class="row">
-          From {mirror.source} · lag {count(mirror.lag)}
-          {badge(mirror)}
+          From {mirror.source} · lag {isKnown ? count(mirror.lag) : "unknown"}
+          {badge({ state })}
         </div>
       }
     >
       {mirror.problems.map((problem) => (
-        <p class="notice warn">{problem}</p>
+        <Warning text={problem} />
       ))}
       <Table<MirrorPartition>
         rows={mirror.partitions}

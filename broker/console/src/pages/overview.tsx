@@ -1,49 +1,58 @@
-import { useState } from "preact/hooks";
+import { useContext, useEffect, useMemo, useState } from "preact/hooks";
 import { refresh, useQuery } from "../api";
 import { ActivityCharts } from "../components/activity";
 import { Allowed } from "../components/forms";
-import { Badge, Card, Empty, ErrorState, Loaded, Page, Stats } from "../components/layout";
-import { count, plural, sentence } from "../format";
+import { Badge, Card, Empty, ErrorState, IsCurrent, Loaded, Page, Stats, withCode } from "../components/layout";
+import { count, dateTime, plural, sentence } from "../format";
 import { right } from "../rights";
 import type { BrokerActivity, Cluster, Finding } from "../types";
 import { BrokerTable } from "./brokers";
 
-function Health({ cluster, activity }: { cluster: Cluster; activity?: BrokerActivity[] }) {
-  const problems = [
+function problemsOf(cluster: Cluster, isCurrent: boolean, activity?: BrokerActivity[]): string[] {
+  const isSilent = (id: number) => cluster.brokers.some((it) => it.id === id && !it.responds);
+  return [
+    ...cluster.brokers.map(
+      ({ id, fenced }) => isSilent(id) && `Broker ${id} ${fenced ? "is fenced" : "does not respond"}.`,
+    ),
+    !isCurrent && "There is no metadata quorum.",
     cluster.offline > 0 && `${plural(cluster.offline, "partition")} without a leader.`,
     cluster.under_replicated > 0 && `${plural(cluster.under_replicated, "under-replicated partition")}.`,
-    ...cluster.brokers.map(({ id, fenced }) => fenced && `Broker ${id} is fenced.`),
-    ...(activity ?? []).flatMap(({ broker, problems, error }) =>
-      error ? sentence(error.message) : problems.map((problem) => `Broker ${broker}: ${problem}`),
-    ),
-  ].filter(Boolean);
+    ...(activity ?? [])
+      .filter(({ broker }) => !isSilent(broker))
+      .flatMap(({ broker, problems, error }) =>
+        error ? sentence(error.message) : problems.map((problem) => `Broker ${broker}: ${problem}`),
+      ),
+  ].filter((problem) => problem !== false);
+}
+
+function Health({ problems, isBad, seesAll }: { problems: string[]; isBad: boolean; seesAll: boolean }) {
   if (problems.length === 0) {
     return (
       <p class="notice good">
-        <strong>Healthy.</strong> Every broker is online, and every partition {!activity && "that you may describe "}is
+        <strong>Healthy.</strong> Every broker is online, and every partition {!seesAll && "that you may describe "}is
         fully replicated.
       </p>
     );
   }
   return (
-    <div class={cluster.offline ? "notice bad" : "notice warn"} role="alert">
+    <div class={isBad ? "notice bad" : "notice warn"} role="alert">
       <strong>Needs attention</strong>
       <ul>
         {problems.map((problem) => (
-          <li>{problem}</li>
+          <li>{withCode(problem)}</li>
         ))}
       </ul>
     </div>
   );
 }
 
-const withCode = (text: string) => text.split("`").map((part, index) => (index % 2 ? <code>{part}</code> : part));
-
-function Risks() {
+function Risks({ onCritical }: { onCritical: (count: number) => void }) {
   const query = useQuery<Finding[]>("doctor", Infinity);
+  const time = useMemo(() => query.data && dateTime(Date.now()).slice(11, 19), [query.data]);
+  useEffect(() => onCritical(query.data?.filter(({ severity }) => severity === "critical").length ?? 0), [query.data]);
   const tones = { critical: "bad", warning: "warn", skipped: "plain" } as const;
   return (
-    <Card title="Risks">
+    <Card title="Risks" aside={time && `Checked at ${time}`}>
       <Loaded query={query}>
         {(findings) =>
           findings.length === 0 ? (
@@ -53,7 +62,7 @@ function Risks() {
               <div class="finding">
                 <Badge tone={tones[severity]}>{severity}</Badge>
                 <div>
-                  <p>{sentence(summary)}</p>
+                  <p>{withCode(sentence(summary))}</p>
                   <p class="muted">{withCode(sentence(remedy))}</p>
                 </div>
               </div>
@@ -69,6 +78,10 @@ export function Overview() {
   const query = useQuery<Cluster>("cluster");
   const activity = useQuery<BrokerActivity[]>("activity", 2000);
   const [showsRisks, setShowsRisks] = useState(false);
+  const [critical, setCritical] = useState(0);
+  const isCurrent = useContext(IsCurrent);
+  const problems = query.data ? problemsOf(query.data, isCurrent, activity.data) : [];
+  const risks = critical > 0 ? [`The last check has found ${plural(critical, "critical risk")}.`] : [];
   return (
     <Page
       title="Overview"
@@ -82,11 +95,20 @@ export function Overview() {
       <Loaded query={query}>
         {(cluster) => (
           <>
-            {!query.error && <Health cluster={cluster} activity={activity.data} />}
-            {showsRisks && <Risks />}
+            {!query.error && (
+              <Health
+                problems={[...problems, ...risks]}
+                isBad={cluster.offline > 0 || !isCurrent}
+                seesAll={!!activity.data}
+              />
+            )}
+            {/* Its findings are out of date once a broker has come or gone. */}
+            {showsRisks && (
+              <Risks key={cluster.brokers.map(({ responds }) => responds).join()} onCritical={setCritical} />
+            )}
             <Stats
               values={{
-                "Brokers online": `${cluster.brokers.filter(({ fenced }) => !fenced).length} of ${cluster.brokers.length}`,
+                "Brokers online": `${cluster.brokers.filter(({ responds }) => responds).length} of ${cluster.brokers.length}`,
                 Topics: count(cluster.topics),
                 Partitions: count(cluster.partitions),
                 "Under-replicated": count(cluster.under_replicated),

@@ -1,5 +1,5 @@
 import { useState } from "preact/hooks";
-import { call, url } from "../api";
+import { change, url } from "../api";
 import { TypeOptions } from "../components/data-types";
 import { Action, Field, type Fields, Form, optionalNumber, pairs } from "../components/forms";
 import { fromHex } from "../payload";
@@ -87,7 +87,9 @@ export function Produce({ topic, partitions }: { topic: string; partitions: numb
       value: payload(field, "value"),
       headers: pairs(field("headers")).map(([key, value]) => ({ key, value })),
     };
-    const [written] = await call<[{ partition: number; offset: number }]>("POST", url("records", { topic }), [record]);
+    const [written] = await change<[{ partition: number; offset: number }]>("POST", url("records", { topic }), [
+      record,
+    ]);
     dispatchEvent(new Event("produced"));
     return `Produced to partition ${written.partition} at offset ${written.offset}.`;
   };

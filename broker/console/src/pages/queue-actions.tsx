@@ -1,7 +1,7 @@
 // Creates, changes and purges queues.
 import type { ComponentChildren as Children } from "preact";
 import { useState } from "preact/hooks";
-import { call, url } from "../api";
+import { change, url } from "../api";
 import { Action, Field, type Fields, Form, optionalNumber, pairs } from "../components/forms";
 import { plural } from "../format";
 import { right } from "../rights";
@@ -10,21 +10,21 @@ import type { Queue, QueueOutcome } from "../types";
 const SETTINGS = [
   { label: "Most deliveries", key: "share.delivery.count.limit", hint: "5" },
   { label: "Lock duration (ms)", key: "share.record.lock.duration.ms", hint: "30000" },
-  { label: "Backoff (ms)", key: "queue.retry.backoff.ms", hint: "1000" },
+  { label: "Backoff (ms)", key: "queue.retry.backoff.ms", hint: "0", hintIfNew: "1000" },
   { label: "Time to live (ms)", key: "queue.ttl.ms", hint: "None" },
 ];
 
 type Configs = Record<string, string | null>;
 
-function SettingsFields({ current }: { current: Configs }) {
+function SettingsFields({ current, isNew }: { current: Configs; isNew?: boolean }) {
   const others = Object.entries(current).filter(([name]) => SETTINGS.every(({ key }) => key !== name));
   return (
     <>
       {[SETTINGS.slice(0, 2), SETTINGS.slice(2)].map((row) => (
         <div class="columns">
-          {row.map(({ label, key, hint }) => (
+          {row.map(({ label, key, hint, hintIfNew = hint }) => (
             <Field label={label}>
-              <input name={key} type="number" placeholder={hint} defaultValue={current[key] ?? ""} />
+              <input name={key} placeholder={isNew ? hintIfNew : hint} defaultValue={current[key] ?? ""} />
             </Field>
           ))}
         </div>
@@ -63,7 +63,7 @@ function ConfirmingForm(props: {
   const submit = async (field: Fields) => {
     const body = props.body(field);
     const confirmed = asked?.body === JSON.stringify(body);
-    const { question, notes } = await call<QueueOutcome>(props.method, props.path, { ...body, confirmed });
+    const { question, notes } = await change<QueueOutcome>(props.method, props.path, { ...body, confirmed });
     if (question === null) return [props.done(field), ...notes].join(" ");
     setAsked({ question, body: JSON.stringify(body) });
     return null;
@@ -80,6 +80,13 @@ function ConfirmingForm(props: {
   );
 }
 
+export const CREATE_NEEDS = [
+  right("alter_configs", "group"),
+  right("read", "group"),
+  right("read", "topic"),
+  [right("create", "topic"), right("alter_configs", "topic")],
+];
+
 export function CreateQueue() {
   const body = (field: Fields) => ({
     name: field("name").trim(),
@@ -89,16 +96,7 @@ export function CreateQueue() {
   });
   const done = (field: Fields) => `Created queue ${field("name").trim()}.`;
   return (
-    <Action
-      label="Create queue"
-      kind="primary"
-      needs={[
-        right("alter_configs", "group"),
-        right("read", "group"),
-        right("read", "topic"),
-        [right("create", "topic"), right("alter_configs", "topic")],
-      ]}
-    >
+    <Action label="Create queue" kind="primary" needs={CREATE_NEEDS}>
       <ConfirmingForm button="Create" method="POST" path="queues" body={body} done={done}>
         <Field label="Name">
           <input name="name" required autocomplete="off" />
@@ -111,7 +109,7 @@ export function CreateQueue() {
             <input name="partitions" type="number" min={1} placeholder="Cluster default" />
           </Field>
         </div>
-        <SettingsFields current={{}} />
+        <SettingsFields current={{}} isNew />
       </ConfirmingForm>
     </Action>
   );
@@ -142,7 +140,9 @@ function SettingsForm({ queue: { name, configs } }: { queue: Queue }) {
 
 export function QueueActions({ queue }: { queue: Queue }) {
   const purge = async () => {
-    const { purged } = await call<QueueOutcome>("POST", url("queue/purge", { name: queue.name }), { confirmed: true });
+    const { purged } = await change<QueueOutcome>("POST", url("queue/purge", { name: queue.name }), {
+      confirmed: true,
+    });
     return `Purged ${plural(purged ?? 0, "job")}.`;
   };
   return (

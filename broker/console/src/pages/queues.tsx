@@ -1,23 +1,25 @@
 import { url, useQuery } from "../api";
-import { Card, Empty, Loaded, Page, Stats } from "../components/layout";
+import { ConfigValue } from "../components/configs";
+import { Allowed } from "../components/forms";
+import { Card, Empty, Loaded, Page, Stats, Warning } from "../components/layout";
 import { GroupLink, TopicLink } from "../components/links";
 import { PARTITION_COLUMNS, partitionId } from "../components/partitions";
 import { type Column, number, Table, text } from "../components/table";
 import { age, plural, sentence } from "../format";
 import type { Queue, QueueConfig, QueueFigures, QueuePartition, QueueSummary } from "../types";
 import { DeadLetters } from "./dead-letters";
-import { CreateQueue, QueueActions } from "./queue-actions";
+import { CREATE_NEEDS, CreateQueue, QueueActions } from "./queue-actions";
 
 const FIGURES: Column<QueueFigures>[] = [
   number("Depth", (row) => row.depth),
   number("In flight", (row) => row.in_flight),
   number("Delayed", (row) => row.delayed),
-  number("Dead-lettered", (row) => row.dead_lettered),
+  number("Ever dead-lettered", (row) => row.dead_lettered),
   number("Oldest age", (row) => row.oldest_age_ms, age),
 ];
 
 const warnings = ({ name, problems }: QueueSummary) =>
-  problems.map((problem) => <p class="notice warn">{sentence(`Queue ${name}: ${problem}`)}</p>);
+  problems.map((problem) => <Warning text={sentence(`Queue ${name}: ${problem}`)} />);
 
 export function Queues() {
   const query = useQuery<QueueSummary[]>("queues", 3000);
@@ -33,7 +35,8 @@ export function Queues() {
               search="Search queues"
               empty={
                 <Empty title="No queues">
-                  Create one to get started. The list shows only queues that you may describe.
+                  <Allowed needs={CREATE_NEEDS}>Create one to get started. </Allowed>The list shows only queues that you
+                  may describe.
                 </Empty>
               }
               columns={[
@@ -92,13 +95,21 @@ export function QueuePage({ name }: { name: string }) {
             </Card>
             {queue.dead_letter_topic && <DeadLetters queue={queue} />}
             <Card title="Settings">
+              {queue.hidden_configs?.map((text) => (
+                <Warning text={text} />
+              ))}
               <Table<QueueConfig>
                 rows={queue.configs}
                 id={(config) => `${config.topic ?? ""} ${config.name}`}
-                empty={<Empty title="No config is set" />}
+                empty={!queue.hidden_configs && <Empty title="No config is set" />}
                 columns={[
                   text("Name", (config) => config.name),
-                  { title: "Value", class: "wrap", value: (config) => config.value },
+                  {
+                    title: "Value",
+                    class: "wrap",
+                    value: (config) => config.value,
+                    cell: (config) => <ConfigValue {...config} />,
+                  },
                   text("Set on", ({ topic }) => (topic ? `Topic ${topic}` : "Group")),
                 ]}
               />

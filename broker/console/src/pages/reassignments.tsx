@@ -1,46 +1,58 @@
-import { call, url, useQuery } from "../api";
-import { Action, Field, type Fields, Form } from "../components/forms";
-import { Card, Empty, Loaded, Page } from "../components/layout";
+import { url, useQuery } from "../api";
+import { Action, Field, type Fields, PlannedForm } from "../components/forms";
+import { Badge, Card, Empty, Loaded, Page } from "../components/layout";
 import { TopicLink } from "../components/links";
 import { actions, Table, text } from "../components/table";
-import { ids } from "../format";
+import { bytes, ids } from "../format";
 import { right } from "../rights";
 import type { Partition, Reassignment } from "../types";
 
-export function Reassign({ topic, partition: { partition, replicas } }: { topic: string; partition: Partition }) {
-  const submit = async (field: Fields) => {
-    await call("POST", url("reassignments", { topic }), {
-      partition,
-      replicas: (field("replicas").match(/\d+/g) ?? []).map(Number),
-    });
-    return `Started to reassign ${topic}-${partition}.`;
+function ReassignForm({ topic, partition: { partition, replicas } }: { topic: string; partition: Partition }) {
+  const query = useQuery<Reassignment[]>("reassignments", Infinity);
+  const request = (field: Fields) => ({
+    method: "POST",
+    path: url("reassignments", { topic }),
+    body: { partition, replicas: (field("replicas").match(/\d+/g) ?? []).map(Number) },
+    done: `${topic}-${partition} is being reassigned.`,
+  });
+  // During a move, the partition lists its old and its new replicas.
+  const target = (moves: Reassignment[]) => {
+    const move = moves.find((it) => it.topic === topic && it.partition === partition);
+    return move?.replicas.filter((id) => !move.removing.includes(id)) ?? replicas;
   };
   return (
-    <Action label="Reassign" title={`Reassign ${topic}-${partition}`} needs={[right("alter", "cluster")]}>
-      <Form button="Reassign" submit={submit}>
-        <Field label="Broker ids, preferred leader first">
-          <input name="replicas" defaultValue={ids(replicas)} pattern="[0-9, ]+" required />
-        </Field>
-      </Form>
+    <Loaded query={query}>
+      {(moves) => (
+        <PlannedForm button="Reassign" request={request}>
+          <Field label="Broker ids, preferred leader first">
+            <input name="replicas" defaultValue={ids(target(moves))} pattern="[0-9, ]+" required autofocus />
+          </Field>
+        </PlannedForm>
+      )}
+    </Loaded>
+  );
+}
+
+export function Reassign({ topic, partition }: { topic: string; partition: Partition }) {
+  return (
+    <Action label="Reassign" title={`Reassign ${topic}-${partition.partition}`} needs={[right("alter", "cluster")]}>
+      <ReassignForm topic={topic} partition={partition} />
     </Action>
   );
 }
 
 function Cancel({ topic, partition }: Reassignment) {
-  const submit = async () => {
-    await call("DELETE", url("reassignments", { topic }), { partition });
-    return `Cancelled the reassignment of ${topic}-${partition}.`;
-  };
+  const revert = { method: "DELETE", path: url("reassignments", { topic }), body: { partition } };
+  const done = `Cancelled the reassignment of ${topic}-${partition}.`;
   return (
     <Action label="Revert" title="Revert reassignment" kind="danger" needs={[right("alter", "cluster")]}>
-      <Form button="Revert" destructive submit={submit}>
-        <p>
-          Partition {partition} of <strong>{topic}</strong> returns to its original replicas.
-        </p>
-      </Form>
+      <PlannedForm button="Revert" destructive known={revert} request={() => ({ ...revert, done })} />
     </Action>
   );
 }
+
+const progress = (row: Reassignment) =>
+  row.stuck ? <Badge tone="bad">Stuck: {row.stuck}</Badge> : `${bytes(row.copied_bytes)} of ${bytes(row.bytes)}`;
 
 export function Reassignments() {
   const query = useQuery<Reassignment[]>("reassignments", 2000);
@@ -68,6 +80,7 @@ export function Reassignments() {
                 text("Replicas", (row) => ids(row.replicas)),
                 text("Adding", (row) => ids(row.adding)),
                 text("Removing", (row) => ids(row.removing)),
+                { title: "Copied", cell: progress },
                 actions((row) => <Cancel {...row} />),
               ]}
             />

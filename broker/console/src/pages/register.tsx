@@ -1,6 +1,6 @@
 // Registers a schema version. The form first shows whether the registry would accept it.
 import { useState } from "preact/hooks";
-import { call, url } from "../api";
+import { call, change, url } from "../api";
 import { Action, Field, type Fields, Form, pairs } from "../components/forms";
 import { TYPE_NAMES } from "../components/schema";
 import { words } from "../format";
@@ -15,14 +15,18 @@ function references(text: string): SchemaReference[] {
   });
 }
 
-function Verdict({ check: { is_compatible, reasons, compatibility, latest_version } }: { check: SchemaCheck }) {
+function Verdict({
+  check: { is_compatible, is_invalid, reasons, compatibility, latest_version },
+}: {
+  check: SchemaCheck;
+}) {
   const level = compatibility ? ` at the level ${words(compatibility)}` : "";
   if (latest_version === null && is_compatible)
     return <p class="notice">This is the first version of a new subject.</p>;
   if (is_compatible) return <p class="notice">The schema is compatible{level}.</p>;
   return (
     <div class="notice bad">
-      The schema is not compatible{level}:
+      The schema is {is_invalid ? "invalid" : `not compatible${level}`}:
       <ul>
         {reasons.map((reason) => (
           <li>{reason}</li>
@@ -43,9 +47,9 @@ function RegisterForm(props: { subject?: string; from?: Schema }) {
       setCheck({ ...(await call<SchemaCheck>("POST", url("subject/check", { name }), body)), input });
       return null;
     }
-    const { id, version } = await call<Schema>("POST", url("subject", { name }), body);
+    const { summary } = await change<{ summary: string }>("POST", url("subject", { name }), body);
     location.hash = url("#/schema", { name });
-    return `Registered as ${version === null ? "" : `version ${version} of `}${name}, with id ${id}.`;
+    return summary;
   };
   return (
     <div onInput={() => setCheck(undefined)}>

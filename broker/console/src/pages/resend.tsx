@@ -1,10 +1,10 @@
 // Sends a shown record again. The request has only the edits: the node copies the rest from the log.
 import { useMemo, useState } from "preact/hooks";
-import { call, url } from "../api";
+import { change, url } from "../api";
 import { Field, type Fields, Form, optionalNumber, pairs } from "../components/forms";
 import { UncommittedNotice } from "../components/uncommitted";
-import { hex, isJson, isText, preview, readableJson, toBytes } from "../payload";
-import type { KafkaRecord, Part, Resent } from "../types";
+import { fromHex, hex, isJson, isText, readableJson, toBytes } from "../payload";
+import type { KafkaRecord, Part, Payload, Resent } from "../types";
 import { EncodingFields, payload } from "./produce";
 
 /** A text box with more would stall the page. */
@@ -72,22 +72,45 @@ function PartFields({ topic, part, draft }: { topic: string; part: Part; draft: 
   );
 }
 
+/** A header as the form first has it. A line of the form cannot hold a line break. */
+function headerDraft(value: Payload) {
+  const isHex = value !== null && (typeof value !== "string" || /\p{Cc}/u.test(value));
+  return { text: isHex ? hex(toBytes(value)) : ((value as string | null) ?? ""), isHex };
+}
+
+/** The node replaces all headers of a name together, so an edit of one sends the others of its name too. */
+function headerEdits(field: Fields, all: KafkaRecord["headers"]) {
+  const edited = all.map(({ key, value }, index) => {
+    if (index >= MAX_LISTED_HEADERS) return { key, value };
+    if (!field(`keep-${index}`)) return { key, value: undefined, isChanged: true };
+    const { text, isHex } = headerDraft(value);
+    const typed = field(`header-${index}`);
+    return typed === text ? { key, value } : { key, value: isHex ? fromHex(typed) : typed, isChanged: true };
+  });
+  const added = pairs(field("headers")).map(([key, value]) => ({ key, value }));
+  const binary = all.find(({ key, value }) => headerDraft(value).isHex && added.some((it) => it.key === key));
+  if (binary) throw new Error(`Header ${binary.key} is binary. Edit its hex above, instead of adding it as text.`);
+  const names = new Set(edited.filter(({ isChanged }) => isChanged).map(({ key }) => key));
+  const kept = edited.filter(
+    (it) => it.value !== undefined && names.has(it.key) && added.every(({ key }) => key !== it.key),
+  );
+  return { headers: [...kept.map(({ key, value }) => ({ key, value })), ...added], remove_headers: [...names] };
+}
+
 export function ResendForm({ topic, record }: { topic: string; record: KafkaRecord }) {
   const [target, setTarget] = useState(topic);
   const drafts = useMemo(() => ({ key: draftOf(record, "key"), value: draftOf(record, "value") }), [record]);
-  const byName = new Map(record.headers.map(({ key, value }) => [key, value]));
-  const headers = [...byName].slice(0, MAX_LISTED_HEADERS);
+  const headers = record.headers.slice(0, MAX_LISTED_HEADERS);
   const submit = async (field: Fields) => {
     const body = {
       from: { topic, partition: record.partition, offset: record.offset, timestamp: record.timestamp },
       key: edit(field, "key", drafts.key),
       value: edit(field, "value", drafts.value),
-      headers: pairs(field("headers")).map(([key, value]) => ({ key, value })),
-      remove_headers: headers.flatMap(([name], index) => (field(`header-${index}`) ? [] : [name])),
+      ...headerEdits(field, record.headers),
       partition: optionalNumber(field("partition")),
       keep_timestamp: field("timestamp") === "keep",
     };
-    const sent = await call<Resent>("POST", url("records/resend", { topic: target }), body);
+    const sent = await change<Resent>("POST", url("records/resend", { topic: target }), body);
     if (target === topic) dispatchEvent(new Event("produced"));
     const warning = sent.warning ? ` But ${sent.warning}.` : "";
     return `Sent to ${target}, partition ${sent.partition}, offset ${sent.offset}.${warning}`;
@@ -124,13 +147,27 @@ export function ResendForm({ topic, record }: { topic: string; record: KafkaReco
       {headers.length > 0 && (
         <div class="field kept" role="group" aria-label="Headers to keep">
           <span>Headers to keep</span>
-          {headers.map(([name, value], index) => (
-            <label key={name}>
-              <input type="checkbox" name={`header-${index}`} defaultChecked />{" "}
-              <code>{value === null ? name : `${name}=${preview(value, "Auto")}`}</code>
-            </label>
-          ))}
-          {byName.size > headers.length && <p class="muted">{byName.size - headers.length} more are kept too.</p>}
+          {headers.map(({ key, value }, index) => {
+            const { text, isHex } = headerDraft(value);
+            return (
+              <div class="row" key={index}>
+                <label>
+                  <input type="checkbox" name={`keep-${index}`} defaultChecked /> <code>{key}</code>
+                  {isHex && <span class="muted"> in hex</span>}
+                </label>
+                <input
+                  name={`header-${index}`}
+                  aria-label={`Header ${index + 1}`}
+                  defaultValue={text}
+                  placeholder={value === null ? "null" : "empty"}
+                  autocomplete="off"
+                />
+              </div>
+            );
+          })}
+          {record.headers.length > headers.length && (
+            <p class="muted">{record.headers.length - headers.length} more are kept too.</p>
+          )}
         </div>
       )}
       <Field label="Headers to add or replace, one per line">

@@ -1,7 +1,8 @@
-import { call, url, useQuery } from "../api";
+import { useContext } from "preact/hooks";
+import { change, url, useQuery } from "../api";
 import { Configs } from "../components/configs";
-import { Action, Field, type Fields, Form } from "../components/forms";
-import { Badge, Card, Loaded, Page } from "../components/layout";
+import { Action, Field, type Fields, Form, PlannedForm } from "../components/forms";
+import { Badge, Card, IsCurrent, Loaded, Page } from "../components/layout";
 import { actions, number, Table, text } from "../components/table";
 import { bytes, ids, plural, sum } from "../format";
 import { right } from "../rights";
@@ -15,26 +16,22 @@ const TABS = { messages: "Messages", partitions: "Partitions", groups: "Consumer
 
 function TopicActions({ topic: { name, partitions } }: { topic: Topic }) {
   const grow = async (field: Fields) => {
-    await call("PATCH", url("topic", { name }), { partitions: Number(field("total")) });
+    await change("PATCH", url("topic", { name }), { partitions: Number(field("total")) });
     return `Added partitions to ${name}.`;
   };
-  const remove = async (field: Fields) => {
+  const deletion = { method: "DELETE", path: url("topic", { name }) };
+  const remove = (field: Fields) => {
     if (field("name").trim() !== name) throw new Error(`Type ${name} to confirm.`);
-    await call("DELETE", url("topic", { name }));
-    location.hash = "#/topics";
-    return `Deleted topic ${name}.`;
+    return { ...deletion, done: `Deleted topic ${name}.`, after: () => (location.hash = "#/topics") };
   };
   return (
     <>
       <Action label="Delete topic" kind="danger" needs={[right("delete", "topic", name)]}>
-        <Form button="Delete" destructive submit={remove}>
-          <p>
-            This deletes <strong>{name}</strong> and all its records.
-          </p>
+        <PlannedForm button="Delete" destructive known={deletion} request={remove}>
           <Field label="Type the topic's name to confirm">
             <input name="name" required autocomplete="off" />
           </Field>
-        </Form>
+        </PlannedForm>
       </Action>
       <Action label="Add partitions" needs={[right("alter", "topic", name)]}>
         <Form button="Add" submit={grow}>
@@ -52,7 +49,8 @@ function TopicActions({ topic: { name, partitions } }: { topic: Topic }) {
   );
 }
 
-function state({ leader, isr, replicas }: Partition) {
+function State({ leader, isr, replicas }: Partition) {
+  if (!useContext(IsCurrent)) return <Badge>Unknown</Badge>;
   if (leader === null) return <Badge tone="bad">Offline</Badge>;
   return isr.length < replicas.length ? (
     <Badge tone="warn">Under-replicated</Badge>
@@ -70,7 +68,11 @@ function Partitions({ topic }: { topic: Topic }) {
         id={(row) => row.partition}
         columns={[
           text("Partition", (row) => row.partition),
-          text("State", (row) => (row.leader === null ? 0 : row.isr.length / row.replicas.length), state),
+          text(
+            "State",
+            (row) => (row.leader === null ? 0 : row.isr.length / row.replicas.length),
+            (row) => <State {...row} />,
+          ),
           text("Leader", (row) => row.leader),
           text("Replicas", (row) => ids(row.replicas)),
           text("ISR", (row) => ids(row.isr)),
@@ -88,9 +90,10 @@ function Partitions({ topic }: { topic: Topic }) {
 function summary({ partitions }: Topic) {
   const size = sum(partitions.map((partition) => partition.bytes));
   const remote = sum(partitions.map((partition) => partition.remote_bytes));
+  const factors = [...new Set(partitions.map(({ replicas }) => replicas.length))].sort((a, b) => a - b);
   return [
     plural(partitions.length, "partition"),
-    `replication factor ${partitions[0]?.replicas.length}`,
+    `replication factor ${factors[0]}${factors.length > 1 ? ` to ${factors.at(-1)}` : ""}`,
     size !== null && bytes(size),
     remote !== null && `${bytes(remote)} remote`,
   ]

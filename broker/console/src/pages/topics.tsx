@@ -1,7 +1,7 @@
-import { useState } from "preact/hooks";
-import { call, useQuery } from "../api";
-import { Action, Field, type Fields, Form, optionalNumber, pairs, Toggle } from "../components/forms";
-import { Badge, Card, Empty, Loaded, Page } from "../components/layout";
+import { useContext, useState } from "preact/hooks";
+import { useQuery } from "../api";
+import { Action, Allowed, Field, type Fields, optionalNumber, pairs, PlannedForm, Toggle } from "../components/forms";
+import { Badge, Card, Empty, IsCurrent, Loaded, Page } from "../components/layout";
 import { TopicLink } from "../components/links";
 import { number, Table, text } from "../components/table";
 import { bytes, count } from "../format";
@@ -10,19 +10,19 @@ import type { TopicSummary } from "../types";
 import { DeletedTopics } from "./deleted";
 
 function CreateTopic() {
-  const submit = async (field: Fields) => {
+  const request = (field: Fields) => {
     const name = field("name").trim();
-    await call("POST", "topics", {
+    const body = {
       name,
       partitions: optionalNumber(field("partitions")),
       replication_factor: optionalNumber(field("replicas")),
       configs: Object.fromEntries(pairs(field("configs"))),
-    });
-    return `Created topic ${name}.`;
+    };
+    return { method: "POST", path: "topics", body, done: `Created topic ${name}.` };
   };
   return (
     <Action label="Create topic" kind="primary" needs={[right("create", "topic")]}>
-      <Form button="Create" submit={submit}>
+      <PlannedForm button="Create" request={request}>
         <Field label="Name">
           <input name="name" required autocomplete="off" />
         </Field>
@@ -37,12 +37,13 @@ function CreateTopic() {
         <Field label="Configs, one per line">
           <textarea name="configs" rows={3} placeholder="cleanup.policy=compact" />
         </Field>
-      </Form>
+      </PlannedForm>
     </Action>
   );
 }
 
-function health({ offline, under_replicated }: TopicSummary) {
+function Health({ offline, under_replicated }: TopicSummary) {
+  if (!useContext(IsCurrent)) return <Badge>Unknown</Badge>;
   if (offline) return <Badge tone="bad">{count(offline)} offline</Badge>;
   if (under_replicated) return <Badge tone="warn">{count(under_replicated)} under-replicated</Badge>;
   return <Badge tone="good">Healthy</Badge>;
@@ -69,7 +70,8 @@ export function Topics() {
               tools={<Toggle label="Show internal topics" checked={showsInternal} set={setShowsInternal} />}
               empty={
                 <Empty title="No topics">
-                  Create one to get started. The list shows only topics that you may describe.
+                  <Allowed needs={[right("create", "topic")]}>Create one to get started. </Allowed>The list shows only
+                  topics that you may describe.
                 </Empty>
               }
               columns={[
@@ -81,7 +83,7 @@ export function Topics() {
                 text(
                   "Health",
                   (topic) => (topic.offline ? "offline" : topic.under_replicated ? "under-replicated" : ""),
-                  health,
+                  (topic) => <Health {...topic} />,
                 ),
                 number("Partitions", (topic) => topic.partitions),
                 number("Replication factor", (topic) => topic.replication_factor),

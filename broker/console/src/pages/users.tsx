@@ -1,5 +1,5 @@
-import { call, url, useQuery } from "../api";
-import { Action, Field, type Fields, Form } from "../components/forms";
+import { change, url, useQuery } from "../api";
+import { Action, Field, type Fields, Form, PlannedForm } from "../components/forms";
 import { Card, Empty, Loaded, Page } from "../components/layout";
 import { actions, Table, text } from "../components/table";
 import { right } from "../rights";
@@ -12,31 +12,29 @@ const Password = () => (
 );
 
 function UserActions({ name, credentials }: User) {
-  const change = async (field: Fields) => {
-    await call("PUT", url("user", { name }), {
+  const setPassword = async (field: Fields) => {
+    await change("PUT", url("user", { name }), {
       password: field("password"),
       mechanisms: credentials.map(({ mechanism }) => mechanism),
       iterations: Math.max(...credentials.map(({ iterations }) => iterations)),
     });
     return `Changed the password of ${name}.`;
   };
-  const remove = async () => {
-    await call("DELETE", url("user", { name }));
-    return `Deleted user ${name}.`;
-  };
+  const deletion = { method: "DELETE", path: url("user", { name }) };
   return (
     <>
       <Action label="Change password" title={`Change the password of ${name}`} needs={[right("alter", "cluster")]}>
-        <Form button="Save" submit={change}>
+        <Form button="Save" submit={setPassword}>
           <Password />
         </Form>
       </Action>
       <Action label="Delete" title="Delete user" kind="danger" needs={[right("alter", "cluster")]}>
-        <Form button="Delete" destructive submit={remove}>
-          <p>
-            <strong>{name}</strong> will no longer be able to log in. The user's ACLs remain.
-          </p>
-        </Form>
+        <PlannedForm
+          button="Delete"
+          destructive
+          known={deletion}
+          request={() => ({ ...deletion, done: `Deleted user ${name}.` })}
+        />
       </Action>
     </>
   );
@@ -52,8 +50,7 @@ export function Users() {
   const quotas = useQuery<Quota[]>("quotas");
   const create = async (field: Fields) => {
     const name = field("name").trim();
-    if (users.data?.some((user) => user.name === name)) throw new Error(`User ${name} already exists.`);
-    await call("PUT", url("user", { name }), { password: field("password") });
+    await change("PUT", url("user", { name }), { password: field("password"), is_new: true });
     return `Created user ${name}.`;
   };
   const button = (

@@ -1,0 +1,284 @@
+// A command and its route make the same plan of the same typed input, and the pages do what that plan shows.
+import assert from "node:assert/strict";
+import { after, afterEach, before, beforeEach, test } from "node:test";
+import type { Browser, Route } from "playwright-core";
+import { launch, Tab, violations } from "./browser";
+import { allow, attempt, command, eventually, type Node, PASSWORD, startCluster, stopAll } from "./nodes";
+
+let browser: Browser, nodes: Node[], node: Node, tab: Tab;
+
+const partitionOf = async (topic: string) => (await node.call("GET", `topic?name=${topic}`)).partitions[0];
+const produce = (topic: string, count: number, record: object = { value: "a" }) =>
+  node.call("POST", `records?topic=${topic}`, Array(count).fill(record));
+
+async function createOn(name: string, replicas: string, configs = {}) {
+  await eventually(() =>
+    node.call("POST", "topics", { name, replication_factor: replicas.split(",").length, configs }),
+  );
+  await command(node, "cluster", "move", name, "--to", replicas);
+}
+
+before(async () => {
+  browser = await launch();
+  nodes = await startCluster(Array(3).fill("broker,controller"), { "share.coordinator.state.topic.num.partitions": 1 });
+  node = nodes[0];
+  await command(node, "cluster", "wait", "--brokers", "3");
+  await createOn("orders", "2,3,1");
+  await produce("orders", 5, { value: "old", timestamp: Date.now() - 4 * 86_400_000 });
+  tab = await Tab.openAsAdmin(browser, node);
+});
+beforeEach(() => tab.go("no-such-page"));
+afterEach(() => assert.deepEqual(violations.splice(0), []));
+after(async () => {
+  stopAll();
+  await browser.close();
+});
+
+type Case = [command: string[], method: string, path: string, body: unknown, expected: RegExp];
+
+const topicConfig = (key: string, value: string, expected: RegExp): Case => [
+  ["topic", "alter", "orders", "-c", `${key}=${value}`],
+  "PATCH",
+  "configs?topic=orders",
+  { [key]: value },
+  expected,
+];
+const move = (replicas: number[], expected: RegExp): Case => [
+  ["cluster", "move", "orders", "--to", replicas.join()],
+  "POST",
+  "reassignments?topic=orders",
+  { partition: 0, replicas },
+  expected,
+];
+
+function deny({ principal = "User:bob", topic = "shop", pattern = "literal", host = "*" }, expected: RegExp): Case {
+  const flags = ["--deny-principal", principal, "--topic", topic, "--resource-pattern-type", pattern, "--host", host];
+  const acl = { ...allow("", "read", topic, host), principal, pattern_type: pattern, permission: "deny" };
+  return [["acl", "create", ...flags, "--operation", "read"], "POST", "acls", [acl], expected];
+}
+
+const CASES: Case[] = [
+  topicConfig("retention.ms", "3d", /to 259200000.*older than 3 days: up to 5 records/),
+  topicConfig("retention.ms", "7D", /to 604800000."\],"warnings":\[\]/),
+  topicConfig("retention.ms", "3", /means 3 milliseconds/),
+  topicConfig("retention.ms", "soon", /^refused.*expected a duration/),
+  topicConfig("retention.bytes", "1.5GiB", /to 1610612736/),
+  topicConfig("cleanup.policy", "compact", /all records of topic orders but the latest of each key/),
+  topicConfig("no.such.key", "1", /^refused.*no\.such\.key/),
+  [
+    ["cluster", "config", "set", "log.retention.ms=1h"],
+    "PATCH",
+    "configs?cluster=true",
+    { "log.retention.ms": "1h" },
+    /Every topic without a value of its own loses what is older than 1 hour/,
+  ],
+  [
+    ["cluster", "config", "set", "--broker", "2", "log.retention.ms=1h"],
+    "PATCH",
+    "configs?broker=2",
+    { "log.retention.ms": "1h" },
+    /a broker ignores/,
+  ],
+  move([3], /deletes 2 of the 3 replicas.*1 replica instead of at least 2/),
+  move([2, 3, 1], /"changes":\[\]/),
+  [["user", "delete", "admin"], "DELETE", "user?name=admin", undefined, /You are logged in as admin/],
+  deny({ principal: "user:bob" }, /deny User:bob at/),
+  deny({ principal: "User: bob" }, /^refused.*matches no principal/),
+  deny({ topic: "shop " }, /^refused.*remove the spaces/),
+  deny({ topic: "shop.*" }, /^refused.*for a prefix/),
+  deny({ topic: "*", pattern: "prefixed" }, /^refused.*the prefix \* matches no topic/),
+  deny({ host: "db.example" }, /^refused.*matches no host/),
+];
+
+test("a command and its route give the same plan and warnings, or the same refusal", async () => {
+  for (const [words, method, path, body, expected] of CASES) {
+    const { code, output, errors } = await attempt(node, ...words, "--dry-run", "--json");
+    const response = await node.callAs("admin", method, `${path}${path.includes("?") ? "&" : "?"}dry_run=true`, body);
+    const result = JSON.parse(response.body);
+    assert.equal(code === 0, response.status === 200, `${words.join(" ")}: ${errors} ${response.body}`);
+    if (code === 0) assert.deepEqual(JSON.parse(output), result);
+    else assert.match(`refused ${errors.replaceAll("\n", " ")}`, expected);
+    assert.match(code === 0 ? response.body : `refused ${result.error.message}`, expected);
+  }
+  assert.deepEqual(await node.call("GET", "acls"), []);
+  assert.deepEqual((await partitionOf("orders")).replicas, [2, 3, 1]);
+  assert.equal((await node.callAs("admin", "DELETE", "group?name=any&dry_run=true")).status, 400);
+});
+
+test("a page applies a plan with warnings only after a confirmation, and shows units", async () => {
+  await tab.go("topic?name=orders&tab=configs");
+  await tab.press("Edit", /^retention\.ms/);
+  await tab.fill({ Value: "3" });
+  await tab.press("Save");
+  await tab.see("means 3 milliseconds");
+  await tab.fill({ Value: "30d" });
+  await tab.press("Save");
+  await tab.row("retention.ms2592000000 (30 d)").waitFor();
+  await tab.follow("Partitions");
+  await tab.press("Reassign");
+  await tab.press("Reassign");
+  await tab.see("Nothing has changed");
+  await tab.press("Reassign");
+  await tab.fill({ "Broker ids": "3" });
+  await tab.press("Reassign");
+  await tab.see("This deletes 2 of the 3 replicas");
+  assert.deepEqual((await partitionOf("orders")).replicas, [2, 3, 1]);
+  await tab.press("Cancel");
+  await tab.go("users");
+  await tab.press("Delete", "adminSCRAM");
+  await tab.see("You are logged in as admin.");
+  await tab.press("Cancel");
+});
+
+test("a reset commits the offsets of its preview", async () => {
+  await createOn("invoices", "1,2,3");
+  await produce("invoices", 120);
+  await node.createGroup("billing", "invoices");
+  await tab.go("group?name=billing");
+  await tab.press("Reset offsets");
+  await tab.choose("Reset to", "Latest");
+  await tab.press("Preview");
+  await tab.row(/120$/).waitFor();
+  await produce("invoices", 50);
+  await tab.press("Reset");
+  await tab.see("Reset 1 offset.");
+  assert.equal((await node.call("GET", "group?name=billing")).lag, 50);
+  await tab.go("queue?name=billing");
+  await tab.see("Group billing is a classic group");
+});
+
+test("a move shows its bytes, its form holds the target, and a revert keeps the leader", async () => {
+  await createOn("images", "2,3", { "leader.replication.throttled.replicas": "*" });
+  for (let n = 0; n < 4; n++) await produce("images", 1, { value: "x".repeat(700_000) });
+  await node.call("PATCH", "configs?cluster=true", { "leader.replication.throttled.rate": "1" });
+  await node.call("POST", "reassignments?topic=images", { partition: 0, replicas: [1, 3] });
+  await tab.go("topic?name=images&tab=partitions");
+  await tab.press("Reassign");
+  assert.equal(await tab.page.getByLabel("Broker ids").inputValue(), "1, 3");
+  await tab.press("Cancel");
+  await tab.go("reassignments");
+  await tab.row(/images.* of 2\.\d MB/).waitFor();
+  await tab.press("Revert", "images");
+  await tab.see("Return images-0 to brokers 2, 3.");
+  await tab.press("Revert");
+  await tab.see("No reassignments in progress");
+  const { leader, replicas } = await partitionOf("images");
+  assert.deepEqual({ leader, replicas }, { leader: 2, replicas: [2, 3] });
+});
+
+test("a deletion says whether it is final, whichever node receives it", async () => {
+  await command(node, "queue", "create", "mail");
+  await command(node, "queue", "send", "mail", "a", "b");
+  await tab.go("topic?name=mail");
+  await tab.press("Delete topic");
+  await tab.see("The deletion is final.");
+  await tab.see("Queue mail loses topic mail, with 2 unfinished jobs.");
+  await node.call("PATCH", "configs?broker=2", { "deleted.topic.retention.ms": "1h" });
+  await eventually(async () =>
+    assert.match((await attempt(node, "topic", "delete", "mail", "--dry-run")).errors, /undelete it for 1 hour/),
+  );
+  await tab.fill({ confirm: "mail" });
+  await tab.press("Delete");
+  await tab.see("You can undelete it for 1 hour");
+  await tab.press("Delete");
+  await tab.press("Undelete", "mail");
+  await tab.see("Retention by time resumes");
+  await tab.press("Cancel");
+});
+
+test("a broker's page changes the default of all brokers", async () => {
+  await tab.go("broker?name=1");
+  await tab.fill({ "Search configs": "message.max.bytes" });
+  await tab.press("Edit", /^message\.max\.bytes/);
+  await tab.fill({ Value: "2MiB" });
+  await tab.press("Save");
+  await tab.see("Updated message.max.bytes for all brokers.");
+  await eventually(async () =>
+    assert.match(
+      await command(node, "cluster", "config", "list", "--broker", "3"),
+      /message.max.bytes +cluster +2097152/,
+    ),
+  );
+});
+
+test("a new user does not replace one that exists, and a failure outlasts its dialog", async () => {
+  await tab.go("users");
+  await tab.press("Create user");
+  await tab.fill({ Name: "guest", Password: "other" });
+  const held = Promise.withResolvers<Route>();
+  await tab.page.route("**/user?*", held.resolve, { times: 1 });
+  await tab.press("Create");
+  const request = await held.promise;
+  await node.call("PUT", "user?name=guest", { password: PASSWORD });
+  await tab.page.keyboard.press("Escape");
+  await request.continue();
+  await tab.see(/Create user failed.*guest already exists/);
+  await tab.press("Dismiss");
+  assert.equal((await node.callAs("guest", "GET", "topics")).status, 200);
+});
+
+test("a lost response and a refused batch say what may have been stored", async () => {
+  await tab.go("topic?name=orders");
+  await tab.press("Produce");
+  await tab.page.route("**/records?*", (route) => route.abort(), { times: 1 });
+  await tab.press("Produce");
+  await tab.see("The change may have been made");
+  await tab.press("Cancel");
+  await node.call("POST", "topics", { name: "keyed", partitions: 2, configs: { "cleanup.policy": "compact" } });
+  const response = await node.callAs("admin", "POST", "records?topic=keyed", [
+    { key: "a", partition: 0 },
+    { partition: 1 },
+  ]);
+  const { error, written } = JSON.parse(response.body);
+  assert.match(error.message, /stored 1 of 2 records/i);
+  assert.deepEqual(written, [{ partition: 0, offset: 0 }, null]);
+});
+
+test("a live tail follows new partitions, and a phone can open its records", async () => {
+  await tab.go("topic?name=keyed");
+  await tab.press("Live tail");
+  await node.call("PATCH", "topic?name=keyed", { partitions: 3 });
+  await eventually(() => produce("keyed", 1, { key: "newcomer", partition: 2 }));
+  const opener = tab.row("newcomer").getByTitle("Open", { exact: true });
+  await tab.page.setViewportSize({ width: 390, height: 800 });
+  const box = await opener.boundingBox();
+  assert.ok(box && box.x + box.width <= 390, JSON.stringify(box));
+  await opener.click();
+  await tab.press("Close");
+  await tab.page.setViewportSize({ width: 1360, height: 800 });
+});
+
+test("with one node down, a move to it is stuck, a purge reports its part, and the risks have a time", async () => {
+  await node.call("POST", "topics", { name: "jobs", partitions: 3, replication_factor: 1 });
+  for (const partition of [0, 1, 2])
+    await command(node, "cluster", "move", `jobs:${partition}`, "--to", `${partition + 1}`);
+  await command(node, "queue", "create", "jobs");
+  for (const partition of [0, 1, 2]) await produce("jobs", 100, { value: "job", partition });
+  await createOn("single", "1");
+  assert.equal(await nodes[2].end("TERM"), 0);
+  await eventually(() => node.call("POST", "reassignments?topic=single", { partition: 0, replicas: [3] }));
+  await tab.go("reassignments");
+  await tab.see("Stuck: broker 3 is down");
+  const purge = await node.callAs("admin", "POST", "queue/purge?name=jobs", { confirmed: true });
+  assert.match(purge.body, /purged 200 jobs, but not all/i);
+  await tab.follow("Overview");
+  await tab.press("Check for risks");
+  await tab.see(/Checked at \d\d:\d\d/);
+  await tab.see(/The last check has found \d+ critical risk/);
+});
+
+test("without a quorum, no user sees a healthy cluster, and an ended session says so", async () => {
+  await node.call("POST", "acls", [allow("guest", "describe", "single")]);
+  const guest = await Tab.open(browser, node);
+  await guest.logIn("guest");
+  await nodes[1].end("KILL");
+  await tab.follow("Overview");
+  await tab.see("1 of 3");
+  await tab.see("Broker 2 does not respond.");
+  await guest.see("This node has no metadata quorum.");
+  await guest.follow("Topics");
+  await guest.row("singleUnknown").waitFor();
+  await guest.page.context().clearCookies();
+  await guest.see("Your session has ended");
+  await guest.page.close();
+});
