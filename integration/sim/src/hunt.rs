@@ -18,7 +18,9 @@ pub fn expected_violation(defect: Defect, run: &Output) -> Option<String> {
 /// Returns parts of the messages of the checks that the defect breaks.
 fn symptoms(defect: Defect) -> &'static [&'static str] {
     match defect.name() {
-        "ack-before-sync" | "ack-before-receipt" | "handover-to-lagging-follower" => &["record lost"],
+        "ack-before-sync" | "handover-to-lagging-follower" => &["record lost"],
+        // The history keeps an acknowledgement with acks=1 as a read of that offset.
+        "ack-before-receipt" => &["non-repeatable read"],
         "high-watermark-before-isr" | "truncation-to-high-watermark" => {
             &["member lacks committed records", "record lost", "non-repeatable read"]
         }

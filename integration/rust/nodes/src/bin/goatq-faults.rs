@@ -145,7 +145,7 @@ struct RowOptions {
 }
 
 fn durability(name: &str) -> Result<&'static str, String> {
-    let known = ["fsync", "fsync-majority", "page-cache"];
+    let known = ["default", "fsync", "fsync-majority", "page-cache"];
     known.into_iter().find(|known| *known == name).ok_or_else(|| format!("must be one of {}", known.join(", ")))
 }
 

@@ -67,7 +67,7 @@ pub const ROWS: &[Row] = &[
         ..row(12, "power cuts: images of running nodes", "", || Box::<CrashImage>::default())
     },
     Row {
-        durability: Some("fsync-majority"),
+        durability: Some("default"),
         prerequisites: volume::check_prerequisites,
         ..row(13, "power cuts: all nodes, one disk held back", "two nodes recover", || Box::<HeldDisk>::default())
     },

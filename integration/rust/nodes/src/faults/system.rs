@@ -22,7 +22,7 @@ const COMMON_SETTINGS: &[&str] = &[
 pub enum System {
     /// goatq.
     Goatq {
-        /// `log.durability`.
+        /// `log.durability`. With `default`, neither that nor the minimum ISR is set.
         durability: &'static str,
         /// `controller.quorum.voters`.
         voters: String,
@@ -120,5 +120,8 @@ fn goatq(test_node: &TestNode, durability: &str, voters: &str) -> anyhow::Result
             .then(|| "controller.quorum.auto.join.enable=true".to_owned()),
     );
     settings.extend(COMMON_SETTINGS.iter().map(|line| (*line).to_owned()).chain(test_node.settings.iter().cloned()));
+    if durability == "default" {
+        settings.retain(|line| !line.starts_with("log.durability=") && !line.starts_with("min.insync.replicas="));
+    }
     Ok(goatq_launcher::command(node::binary()?, &["serve"], settings))
 }

@@ -103,7 +103,7 @@ impl Fault for CrashImage {
 
     fn inject(&mut self, testbed: &mut Testbed, round: usize) -> anyhow::Result<String> {
         self.victims = match testbed.durability {
-            "fsync" | "fsync-majority" if round.is_multiple_of(2) => testbed.brokers(),
+            "default" | "fsync" | "fsync-majority" if round.is_multiple_of(2) => testbed.brokers(),
             _ => vec![testbed.leader(0)?],
         };
         // Pause the nodes so that nothing is acknowledged between the first copy and the last.
