@@ -80,6 +80,17 @@ const CASES: Case[] = [
     /a broker ignores/,
   ],
   move([3], /deletes 2 of the 3 replicas.*1 replica instead of at least 2/),
+  [
+    ["cluster", "config", "delete", "log.retention.ms"],
+    "PATCH",
+    "configs?cluster=true",
+    { "log.retention.ms": null },
+    /can delete records of every topic/,
+  ],
+  move([3, 9], /^refused.*no broker 9/),
+  move([1, 1], /^refused.*each once/),
+  deny({ topic: "a b" }, /^refused.*matches no topic/),
+  deny({ host: "10.0.0.0/99" }, /^refused.*matches no host/),
   move([2, 3, 1], /"changes":\[\]/),
   [["user", "delete", "admin"], "DELETE", "user?name=admin", undefined, /You are logged in as admin/],
   deny({ principal: "user:bob" }, /deny User:bob at/),
@@ -103,6 +114,10 @@ test("a command and its route give the same plan and warnings, or the same refus
   assert.deepEqual(await node.call("GET", "acls"), []);
   assert.deepEqual((await partitionOf("orders")).replicas, [2, 3, 1]);
   assert.equal((await node.callAs("admin", "DELETE", "group?name=any&dry_run=true")).status, 400);
+  assert.equal((await node.callAs("admin", "DELETE", "topic?name=orders&dry-run=true")).status, 400);
+  assert.equal((await node.callAs("admin", "POST", "topics?dry_run=true", { name: "orders" })).status, 409);
+  const { errors } = await attempt(node, "topic", "alter", "orders", "-r", "1", "--dry-run");
+  assert.match(errors, /deletes 2 of the 3 replicas/);
 });
 
 test("a page applies a plan with warnings only after a confirmation, and shows units", async () => {
@@ -172,6 +187,7 @@ test("a deletion says whether it is final, whichever node receives it", async ()
   await tab.go("topic?name=mail");
   await tab.press("Delete topic");
   await tab.see("The deletion is final.");
+  await tab.see("Topic mail has up to 2 records.");
   await tab.see("Queue mail loses topic mail, with 2 unfinished jobs.");
   await node.call("PATCH", "configs?broker=2", { "deleted.topic.retention.ms": "1h" });
   await eventually(async () =>
@@ -259,6 +275,8 @@ test("with one node down, a move to it is stuck, a purge reports its part, and t
   await eventually(() => node.call("POST", "reassignments?topic=single", { partition: 0, replicas: [3] }));
   await tab.go("reassignments");
   await tab.see("Stuck: broker 3 is down");
+  const { warnings } = await node.call("DELETE", "topic?name=jobs&dry_run=true");
+  assert.match(warnings.join(), /an unknown number of records.*at least 200 unfinished jobs/);
   const purge = await node.callAs("admin", "POST", "queue/purge?name=jobs", { confirmed: true });
   assert.match(purge.body, /purged 200 jobs, but not all/i);
   await tab.follow("Overview");

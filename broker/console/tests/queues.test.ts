@@ -82,6 +82,7 @@ test("a search covers all dead letters and their whole values, and only its matc
     Array.from({ length: 250 }, (_, n) => job(n)),
   );
   await eventually(async () => assert.equal((await node.call("GET", "queue?name=bulk")).dead_lettered, 250));
+  assert.deepEqual((await node.call("GET", "queue/dead-letters?name=bulk&filter=bulk")).letters, []);
   await tab.go("queue?name=bulk");
   await tab.fill({ "Search dead letters": "needle" });
   await tab.press("Search");

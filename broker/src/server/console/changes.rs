@@ -1,17 +1,17 @@
 //! The routes that apply a [`Plan`]. With `dry_run=true`, they return it instead.
 
 use axum::response::Response;
-use goatq_admin::AdminError;
 use goatq_admin::configs::Resource;
 use goatq_admin::plan::Plan;
 use goatq_admin::plan::configs::{short_retention, value};
 use goatq_admin::topics::NewTopic;
 use goatq_admin::undelete::UNDELETE_WARNING;
+use goatq_admin::{AdminError, ErrorKind};
 use goatq_protocol::{ErrorCode, Uuid};
 use serde::Deserialize;
 
 use super::call::{Call, invalid, json};
-use crate::server::http::error::Result;
+use crate::server::http::error::{HttpError, Result};
 
 const DRY_RUN: &str = "dry_run";
 
@@ -31,8 +31,12 @@ struct Reassign {
     replicas: Vec<i32>,
 }
 
-/// Refuses `dry_run` on a route that would ignore it.
+/// Refuses a `dry_run` that the route would ignore, also a misspelled one.
 pub(super) fn check_dry_run(method: &str, route: &str, call: &Call) -> Result<()> {
+    let is_known = |name: &str| matches!(name, "name" | "id" | "topic" | "broker" | "cluster" | DRY_RUN);
+    if let Some(name) = call.query.keys().find(|name| method != "GET" && !is_known(name)) {
+        return Err(invalid(format!("there is no query parameter {name}; a preview takes dry_run=true")));
+    }
     let has_plan = matches!(
         (method, route),
         ("PATCH", "configs")
@@ -64,6 +68,7 @@ pub(super) async fn create_topic(call: &Call) -> Result<Response> {
         *text = value(key, text)?;
     }
     if call.flag(DRY_RUN)? {
+        call.admin.validate_topic(&topic).await?;
         let warnings = topic.configs.iter().filter_map(|(key, value)| short_retention(key, value));
         return preview(format!("Create topic {}.", topic.name), warnings);
     }
@@ -82,6 +87,12 @@ pub(super) async fn delete_topic(call: &Call) -> Result<Response> {
 pub(super) async fn undelete_topic(call: &Call, id: Uuid) -> Result<Response> {
     let Undelete { name, force } = call.body()?;
     if call.flag(DRY_RUN)? {
+        if !call.admin.deleted_topics().await?.iter().any(|topic| topic.id == id) {
+            return Err(HttpError::new(ErrorKind::NotFound, format!("there is no recoverable topic with id {id}")));
+        }
+        if call.admin.topic(&name).await.is_ok() {
+            return Err(HttpError::new(ErrorKind::AlreadyExists, format!("topic {name} already exists")));
+        }
         return preview("Undelete the topic.".to_owned(), [UNDELETE_WARNING.to_owned()]);
     }
     json(call.admin.undelete_topic(id, &name, force).await)

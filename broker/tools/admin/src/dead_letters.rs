@@ -73,6 +73,11 @@ fn reason(letter: &ConsumedRecord) -> Option<String> {
     })
 }
 
+/// Returns a letter with only its reason as a header. The other headers would match text that a page does not show.
+fn searchable(letter: &ConsumedRecord) -> ConsumedRecord {
+    ConsumedRecord { headers: vec![(String::new(), reason(letter).map(Into::into))], ..letter.clone() }
+}
+
 impl Admin {
     async fn dead_letter_topic(&self, queue: &str) -> Result<String> {
         let name: Option<String> =
@@ -86,7 +91,7 @@ impl Admin {
         self.read_letters(queue, before, PAGE_OFFSETS, async |_| true).await
     }
 
-    /// Like [`Self::dead_letters`], for those that match with their whole key, value and headers. A page may be empty
+    /// Like [`Self::dead_letters`], for those that match with their whole key, value and reason. A page may be empty
     /// although older letters match.
     pub async fn search_dead_letters(
         &self,
@@ -126,7 +131,7 @@ impl Admin {
             for record in self.fetch(&mut cursor, LIMITS).await? {
                 if record.offset < top
                     && let Some(origin) = Origin::of(&record, queue)
-                    && matches(&record).await
+                    && matches(&searchable(&record)).await
                 {
                     origins.push(origin);
                     letters.push(DeadLetter {

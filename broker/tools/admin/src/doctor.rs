@@ -273,7 +273,7 @@ impl Admin {
         Ok(Vec::from_iter(Finding::new(Severity::Critical, "schemas", summary, remedy).affecting(names.iter())))
     }
 
-    pub(crate) async fn broker_configs(&self, brokers: &[i32], keys: &[&str]) -> Vec<(i32, Result<Vec<ConfigEntry>>)> {
+    async fn broker_configs(&self, brokers: &[i32], keys: &[&str]) -> Vec<(i32, Result<Vec<ConfigEntry>>)> {
         let requests = brokers.iter().map(|id| (*id, describe_request(&[Resource::Broker(*id)], keys))).collect();
         let responses = self.query_each_within(requests, 4, PROBE_TIMEOUT).await.into_iter();
         responses

@@ -8,6 +8,8 @@ pub mod configs;
 mod deletions;
 mod moves;
 
+use std::time::Duration;
+
 use serde::Serialize;
 
 use super::acls::Acl;
@@ -16,6 +18,9 @@ use super::queue_setup::configs::Changes;
 use super::{Admin, AdminError, ErrorKind, Result};
 pub use acls::principal;
 pub use moves::MoveProgress;
+
+/// How long a warning waits for a figure. A broker that hangs must not hold up the change itself.
+const FIGURE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// What an operation will do.
 #[derive(Debug, Default, Serialize)]
@@ -51,6 +56,16 @@ impl Plan {
         }
         Ok(())
     }
+}
+
+/// Returns `None` if the user may not know the figure, or if the cluster cannot tell it soon.
+async fn figure<T>(query: impl Future<Output = Result<T>>) -> Option<T> {
+    tokio::time::timeout(FIGURE_TIMEOUT, Box::pin(query)).await.ok()?.ok()
+}
+
+fn records(number: Option<i64>) -> String {
+    number
+        .map_or_else(|| "an unknown number of records".to_owned(), |it| format!("up to {}", super::count(it, "record")))
 }
 
 fn invalid(message: impl Into<String>) -> AdminError {

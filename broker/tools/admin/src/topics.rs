@@ -225,16 +225,18 @@ impl Admin {
     /// Returns the offsets from start to end by topic, or `None` if a leader does not respond. That is more than the
     /// records where compaction has left gaps, or transactions their markers and aborted records.
     pub async fn record_counts(&self) -> Result<BTreeMap<String, Option<i64>>> {
-        let topics = self.topics(None).await?;
-        let (starts, ends) = self.log_bounds(&topics, false).await;
-        let count = |Topic { name, partitions, .. }: Topic| {
+        Ok(self.count_records(&self.topics(None).await?).await)
+    }
+
+    pub(crate) async fn count_records(&self, topics: &[Topic]) -> BTreeMap<String, Option<i64>> {
+        let (starts, ends) = self.log_bounds(topics, false).await;
+        let count = |Topic { name, partitions, .. }: &Topic| {
             let add = |sum: i64, &Partition { partition, .. }: &Partition| {
-                Some(sum.saturating_add((ends.get(&name, partition)? - starts.get(&name, partition)?).max(0)))
+                Some(sum.saturating_add((ends.get(name, partition)? - starts.get(name, partition)?).max(0)))
             };
-            let count = partitions.iter().try_fold(0, add);
-            (name, count)
+            (name.clone(), partitions.iter().try_fold(0, add))
         };
-        Ok(topics.into_iter().map(count).collect())
+        topics.iter().map(count).collect()
     }
 
     pub fn describe_topic<'a>(&'a self, name: &'a str) -> LocalBoxFuture<'a, Result<TopicDetail>> {
@@ -281,6 +283,15 @@ impl Admin {
     }
 
     pub async fn create_topic(&self, topic: &NewTopic) -> Result<CreatedTopic> {
+        self.send_new_topic(topic, false).await
+    }
+
+    /// Checks a new topic without creating it.
+    pub async fn validate_topic(&self, topic: &NewTopic) -> Result<CreatedTopic> {
+        self.send_new_topic(topic, true).await
+    }
+
+    async fn send_new_topic(&self, topic: &NewTopic, validate_only: bool) -> Result<CreatedTopic> {
         let config =
             |(name, value): (String, String)| CreatableTopicConfig { name: name.into(), value: Some(value.into()) };
         let topics = vec![CreatableTopic {
@@ -290,7 +301,7 @@ impl Admin {
             assignments: Vec::new(),
             configs: topic.configs.clone().into_iter().map(config).collect(),
         }];
-        let request = CreateTopicsRequest { topics, timeout_ms: TIMEOUT_MS, validate_only: false };
+        let request = CreateTopicsRequest { topics, timeout_ms: TIMEOUT_MS, validate_only };
         self.call(Target::Any, &request, 7, |response| {
             let result = single(response.topics)?;
             check(result.error_code, result.error_message.as_deref())?;

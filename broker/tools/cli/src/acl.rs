@@ -1,7 +1,6 @@
 //! `goatq acl`. The flags are those of `kafka-acls.sh`.
 
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
@@ -39,13 +38,13 @@ pub enum AclCommand {
 #[derive(Debug, Default, PartialEq, Args)]
 pub struct Selection {
     /// An allowed principal: NAME or User:NAME.
-    #[arg(long, value_name = "PRINCIPAL", value_parser = principal)]
+    #[arg(long, value_name = "PRINCIPAL")]
     allow_principal: Vec<String>,
     /// A denied principal.
-    #[arg(long, value_name = "PRINCIPAL", value_parser = principal)]
+    #[arg(long, value_name = "PRINCIPAL")]
     deny_principal: Vec<String>,
     /// For list and delete: a principal, whether allowed or denied.
-    #[arg(long, value_parser = principal)]
+    #[arg(long)]
     principal: Vec<String>,
     /// A client address or CIDR range [default for create: *]
     #[arg(long, value_delimiter = ',')]
@@ -83,10 +82,6 @@ pub struct Selection {
     /// Read on topics, groups and subjects, and describe on topics.
     #[arg(long)]
     consumer: bool,
-}
-
-fn principal(text: &str) -> Result<String, Infallible> {
-    Ok(plan::principal(text))
 }
 
 fn is_subject(resource: ResourceType, name: &str) -> bool {
@@ -138,12 +133,17 @@ impl Selection {
     }
 
     async fn matching(&self, admin: &Admin) -> anyhow::Result<Vec<Acl>> {
-        let principals = self.principals();
         let resources = self.resources();
         let any_operation = self.operation.is_empty() && !self.producer && !self.consumer;
         let mut acls = admin.acls(&AclFilter::default()).await?;
+        // A malformed principal, such as `user:bob`, is selected by its own spelling.
+        let stored = |name: &String| {
+            if acls.iter().any(|acl| acl.principal == *name) { name.clone() } else { plan::principal(name) }
+        };
+        let principals =
+            Vec::from_iter(self.principals().into_iter().map(|(permission, name)| (permission, stored(name))));
         acls.retain(|acl| {
-            (principals.is_empty() || principals.contains(&(acl.permission, &plan::principal(&acl.principal))))
+            (principals.is_empty() || principals.contains(&(acl.permission, acl.principal.clone())))
                 && (resources.is_empty() || resources.contains(&(acl.resource_type, acl.resource_name.clone())))
                 && (self.host.is_empty() || self.host.contains(&acl.host))
                 && self

@@ -15,6 +15,7 @@ use serde_json::json;
 use super::connect::{ClientArgs, warn};
 use super::table::{Table, escape};
 use super::{exit, prompt};
+use goatq_admin::plan::Plan;
 use goatq_admin::users::{ScramMechanism, User};
 use goatq_admin::{Admin, AdminError, ErrorKind};
 
@@ -149,8 +150,11 @@ pub(crate) async fn run(admin: &Admin, args: &ClientArgs, command: &UserCommand)
             let current = admin.user(&credentials.name).await?;
             (&credentials.name, credentials.store(admin, Some(current)).await?)
         }
-        UserCommand::Delete { name, dry_run: true, .. } => {
-            return args.preview(&admin.plan_user_deletion(name, args.logs_in_as(name)).await?);
+        UserCommand::Delete { name, if_exists, dry_run: true } => {
+            return match admin.plan_user_deletion(name, args.logs_in_as(name)).await {
+                Err(error) if *if_exists && error.kind == ErrorKind::NotFound => args.preview(&Plan::default()),
+                plan => args.preview(&plan?),
+            };
         }
         UserCommand::Delete { name, if_exists, .. } => (name, delete(admin, args, name, *if_exists).await?),
     };

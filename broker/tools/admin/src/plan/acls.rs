@@ -1,8 +1,8 @@
 //! Plans new ACLs. It refuses those that can never match, which Kafka's API accepts.
 
-use std::net::IpAddr;
-
+use goatq_auth::authorizer::Hosts;
 use goatq_config::schemas::SUBJECT_ACL_PREFIX;
+use goatq_metadata::topic_name::{self, TopicNameError};
 
 use super::{Plan, Step, invalid};
 use crate::Result;
@@ -47,7 +47,7 @@ fn check(Acl { principal, host, resource_type, resource_name: name, pattern_type
     if principal.split_once(':').is_none_or(|(kind, user)| has_spaces(kind) || has_spaces(user) || user.is_empty()) {
         return Err(invalid(format!("{principal:?} matches no principal; write User:NAME without spaces around it")));
     }
-    if host != "*" && host.split('/').next().is_none_or(|address| address.parse::<IpAddr>().is_err()) {
+    if Hosts::parse(host).is_none() {
         return Err(invalid(format!("{host:?} matches no host; write an IP address, a CIDR range or *")));
     }
     if has_spaces(subject.unwrap_or(name)) {
@@ -60,6 +60,13 @@ fn check(Acl { principal, host, resource_type, resource_name: name, pattern_type
         return Err(invalid(format!(
             "{name:?} matches no {noun}; for a prefix, use the pattern type prefixed without *"
         )));
+    }
+    if *resource_type == ResourceType::Topic
+        && name != "*"
+        && !name.starts_with('/')
+        && let Err(TopicNameError::Empty | TopicNameError::Characters(_)) = topic_name::check(name)
+    {
+        return Err(invalid(format!("{name:?} matches no topic; write one name of letters, digits, '.', '_' and '-'")));
     }
     if subject.is_some() && !SUBJECT_OPERATIONS.contains(operation) {
         let known = SUBJECT_OPERATIONS.map(|operation| operation.to_string()).join(", ");

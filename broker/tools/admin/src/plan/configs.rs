@@ -2,16 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use futures_util::future::LocalBoxFuture;
+use futures_util::future::{LocalBoxFuture, join_all, select_ok};
 use goatq_config::table::topic_synonyms;
 use goatq_text::typed;
 
-use super::{Plan, Step, invalid, span};
+use super::{Plan, Step, figure, invalid, records, span};
 use crate::configs::{ConfigEntry, Resource, topic_default, value_of};
 use crate::offsets::Position;
 use crate::queue_setup::configs::Changes;
 use crate::topics::partition_sizes;
-use crate::{Admin, Result, count, size};
+use crate::{Admin, Result, size};
 
 /// The topic configs that delete records. The broker's keys have the prefix `log.`.
 const DELETING: [&str; 3] = ["retention.ms", "retention.bytes", "cleanup.policy"];
@@ -100,33 +100,33 @@ impl Admin {
         if !DELETING.iter().any(|key| changes.contains_key(*key)) {
             return Ok(Vec::new());
         }
-        let defaults = self.any_brokers_configs().await.unwrap_or_default();
+        let deletes = changes.values().any(Option::is_none);
+        let defaults = if deletes { self.any_brokers_configs().await.unwrap_or_default() } else { Vec::new() };
         let after = Retention::new(|key| match changes.get(key) {
             Some(Some(value)) => Some(value.clone()),
             Some(None) if entry(key)?.source == "topic" => topic_default(&defaults, topic_synonyms(key)),
             _ => value_of(&current, key),
         });
         let Some((before, after)) = Retention::new(|key| value_of(&current, key)).zip(after) else {
-            return Ok(vec![format!("The default, which you may not see, can delete records of topic {name}.")]);
+            return Ok(vec![format!("The default is unknown, and can delete records of topic {name}.")]);
         };
         let mut warnings = Vec::new();
         if let Some(ms) = lowered(before.ms, after.ms) {
             let selection = BTreeMap::from([(name.to_owned(), Vec::new())]);
-            let cuts = self.locate(&selection, Position::Timestamp(now_ms.saturating_sub(ms).max(0)), false).await;
+            let start = Position::Timestamp(now_ms.saturating_sub(ms).max(0));
+            let cuts = figure(self.locate(&selection, start, false)).await;
             let older = cuts.map(|cuts| cuts.iter().map(|cut| cut.offset - cut.start).sum::<i64>());
-            if older != Ok(0) {
-                let records =
-                    older.map_or_else(|_| "an unknown number of records".to_owned(), |it| count(it, "record"));
-                warnings.push(format!("Topic {name} loses what is older than {}: up to {records} now.", span(ms)));
+            if older != Some(0) {
+                warnings.push(format!("Topic {name} loses what is older than {}: {} now.", span(ms), records(older)));
             }
         }
         if let Some(limit) = lowered(before.bytes, after.bytes) {
-            let excess = self.log_dirs(true).await.map(|dirs| {
+            let excess = figure(self.log_dirs(true)).await.map(|dirs| {
                 let sizes = partition_sizes(&dirs).into_iter().filter(|((topic, _), _)| *topic == name);
                 sizes.map(|(_, bytes)| bytes.saturating_sub(limit)).sum::<u64>()
             });
-            if excess != Ok(0) {
-                let excess = excess.map_or_else(|_| "an unknown amount".to_owned(), size);
+            if excess != Some(0) {
+                let excess = excess.map_or_else(|| "an unknown amount".to_owned(), size);
                 warnings
                     .push(format!("Each partition of topic {name} keeps {}: up to {excess} goes now.", size(limit)));
             }
@@ -138,12 +138,10 @@ impl Admin {
     }
 
     async fn cluster_warnings(&self, changes: &Changes) -> Vec<String> {
-        let mut warnings = Vec::new();
+        let mut warnings = deletion_warnings(changes);
         let brokers = self.cluster().await.map(|cluster| cluster.live_brokers()).unwrap_or_default();
-        let keys = changes.keys().map(String::as_str);
-        let defaults = DELETING.into_iter().flat_map(topic_synonyms).map(|(name, _)| *name);
-        let all = self.broker_configs(&brokers, &Vec::from_iter(keys.chain(defaults))).await;
-        let all = Vec::from_iter(all.into_iter().filter_map(|(id, entries)| Some((id, entries.ok()?))));
+        let describe = async |id| Some((id, figure(self.configs(&Resource::Broker(id))).await?));
+        let all = Vec::from_iter(join_all(brokers.into_iter().map(describe)).await.into_iter().flatten());
         for (id, entries) in &all {
             let own = entries.iter().filter(|entry| entry.source == "broker" && changes.contains_key(&entry.name));
             warnings.extend(own.map(|entry| format!("Broker {id} keeps its own {}.", entry.name)));
@@ -163,18 +161,32 @@ impl Admin {
         warnings
     }
 
-    /// Returns `None` if no broker shows them to the user.
+    /// Asks up to three brokers, and takes the first response.
     pub(super) async fn any_brokers_configs(&self) -> Option<Vec<ConfigEntry>> {
-        let id = self.cluster().await.ok()?.live_brokers().pop()?;
-        self.configs(&Resource::Broker(id)).await.ok()
+        let brokers = self.cluster().await.ok().map(|cluster| cluster.live_brokers()).filter(|ids| !ids.is_empty())?;
+        let describe = |id| Box::pin(async move { self.configs(&Resource::Broker(id)).await });
+        Some(figure(select_ok(brokers.into_iter().take(3).map(describe))).await?.0)
     }
 }
 
-fn broker_warnings(changes: &Changes) -> Vec<String> {
+/// Returns the keys among these that set a default of [`DELETING`], or that delete one.
+fn deleting_defaults(changes: &Changes, is_set: bool) -> impl Iterator<Item = String> {
     let keys = DELETING.map(|key| format!("log.{key}")).into_iter();
-    let set = keys.filter(|key| changes.get(key).is_some_and(Option::is_some));
-    set.map(|key| format!("From format level 6, a broker ignores a {key} that deletes earlier than the cluster's."))
+    keys.filter(move |key| changes.get(key).is_some_and(|value| value.is_some() == is_set))
+}
+
+/// DescribeConfigs cannot tell the value that follows, which may also differ between the brokers.
+fn deletion_warnings(changes: &Changes) -> Vec<String> {
+    let effect = "That can delete records of every topic without a value of its own.";
+    deleting_defaults(changes, false)
+        .map(|key| format!("{key} returns to the file's value or the default. {effect}"))
         .collect()
+}
+
+fn broker_warnings(changes: &Changes) -> Vec<String> {
+    let ignored =
+        |key| format!("From format level 6, a broker ignores a {key} that deletes earlier than the cluster's.");
+    deleting_defaults(changes, true).map(ignored).chain(deletion_warnings(changes)).collect()
 }
 
 fn is_secret(key: &str) -> bool {

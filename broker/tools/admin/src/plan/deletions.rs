@@ -1,46 +1,64 @@
 //! Plans the deletion of a topic or a user.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::LocalBoxFuture;
 use goatq_metadata::decide::undelete::INTERNAL_TOPICS;
 
-use super::{Plan, Step, span};
+use super::{Plan, Step, figure, records, span};
 use crate::configs::value_of;
-use crate::{Admin, Result, count, queues};
+use crate::queues::{self, QueuePartition};
+use crate::topics::Topic;
+use crate::{Admin, Result, count};
 
 const FINAL: &str = "The deletion is final.";
+
+/// Says what the queues that the user may see lose with a topic.
+fn queue_warnings(name: &str, topic: Option<&Topic>, rows: &[QueuePartition]) -> Vec<String> {
+    let mut depths = BTreeMap::<&str, Vec<i64>>::new();
+    for row in rows.iter().filter(|row| row.topic == name) {
+        depths.entry(&row.group).or_default().push(row.depth);
+    }
+    let jobs = depths.into_iter().map(|(queue, depths)| {
+        let bound = if topic.is_some_and(|topic| topic.partitions.len() == depths.len()) { "" } else { "at least " };
+        format!(
+            "Queue {queue} loses topic {name}, with {bound}{}.",
+            count(depths.iter().sum::<i64>(), "unfinished job")
+        )
+    });
+    let senders = rows.iter().filter(|row| row.dead_letter_topic.as_deref() == Some(name)).map(|row| &row.group);
+    let letters =
+        BTreeSet::from_iter(senders).into_iter().map(|queue| format!("Queue {queue} loses its dead letters."));
+    jobs.chain(letters).collect()
+}
 
 impl Admin {
     /// The plans share their requests, so that a deletion of many topics is quick.
     pub fn plan_topic_deletions<'a>(&'a self, names: &'a [String]) -> LocalBoxFuture<'a, Vec<Plan>> {
         Box::pin(async move {
-            let (configs, partitions) = tokio::join!(self.any_brokers_configs(), queues::describe(self, None));
+            let topics = self.topics(Some(names)).await.unwrap_or_default();
+            let (configs, rows, counts) = tokio::join!(
+                self.any_brokers_configs(),
+                figure(queues::describe(self, None)),
+                figure(async { Ok(self.count_records(&topics).await) })
+            );
             let finality = match configs.map(|configs| value_of::<i64>(&configs, "deleted.topic.retention.ms")) {
                 Some(None | Some(0)) => FINAL.to_owned(),
                 Some(Some(ms)) => format!(
                     "You can undelete it for {}, unless a disk needs the space or a mirror still copies it.",
                     span(ms)
                 ),
-                None => {
-                    "The deletion may be final; you may not see the cluster's deleted.topic.retention.ms.".to_owned()
-                }
+                None => "The deletion may be final. No broker has shown you deleted.topic.retention.ms.".to_owned(),
             };
-            let mut jobs = BTreeMap::<(&str, &str), i64>::new();
-            for row in partitions.iter().flatten() {
-                *jobs.entry((&row.topic, &row.group)).or_default() += row.depth;
-            }
             let plan = |name: &String| {
-                let queues = jobs.iter().filter(|((topic, _), _)| topic == name);
-                let losses = queues.map(|((_, queue), jobs)| {
-                    format!("Queue {queue} loses topic {name}, with {}.", count(jobs, "unfinished job"))
-                });
                 let finality = if INTERNAL_TOPICS.contains(&name.as_str()) { FINAL } else { &finality };
-                Plan {
-                    changes: vec![format!("Delete topic {name} and all its records.")],
-                    warnings: [finality.to_owned()].into_iter().chain(losses).collect(),
-                    steps: vec![Step::DeleteTopic(name.clone())],
-                }
+                let mut warnings = vec![finality.to_owned()];
+                let number = counts.as_ref().and_then(|counts| *counts.get(name)?);
+                warnings.extend((number != Some(0)).then(|| format!("Topic {name} has {}.", records(number))));
+                let topic = topics.iter().find(|topic| topic.name == *name);
+                warnings.extend(queue_warnings(name, topic, rows.as_deref().unwrap_or_default()));
+                let changes = vec![format!("Delete topic {name} and all its records.")];
+                Plan { changes, warnings, steps: vec![Step::DeleteTopic(name.clone())] }
             };
             names.iter().map(plan).collect()
         })

@@ -1,15 +1,16 @@
 //! Plans moves of a topic's partitions between brokers, and follows them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::LocalBoxFuture;
+use goatq_protocol::ErrorCode;
 use serde::Serialize;
 
 use super::{Plan, Step, ids};
-use crate::cluster::Reassignment;
+use crate::cluster::{Cluster, Reassignment};
 use crate::configs::{Resource, min_in_sync};
 use crate::topics::{Partition, Topic, partition_sizes};
-use crate::{Admin, Result, count, size};
+use crate::{Admin, AdminError, Result, count, size};
 
 /// A move in progress.
 #[derive(Debug, Serialize)]
@@ -40,14 +41,30 @@ fn move_of<'a>(moves: &'a [Reassignment], topic: &Topic, index: i32) -> Option<&
     moves.iter().find(|it| it.topic == topic.name && it.partition == index)
 }
 
+/// Kafka's API cannot check a move without starting it. Older Kafka does not list a broker that is down.
+fn check_target(topic: &Topic, cluster: &Cluster, to: &[i32]) -> Result<()> {
+    let is_known = |id: &i32| {
+        cluster.brokers.iter().any(|it| it.id == *id) || topic.partitions.iter().any(|it| it.replicas.contains(id))
+    };
+    let message = match to.iter().find(|id| !is_known(id)) {
+        Some(id) => format!("there is no broker {id}"),
+        None if to.is_empty() || BTreeSet::from_iter(to).len() < to.len() => {
+            "name one or more brokers, each once".to_owned()
+        }
+        None => return Ok(()),
+    };
+    Err(AdminError { message, ..ErrorCode::InvalidReplicaAssignment.into() })
+}
+
 impl Admin {
     /// Plans to give each of these partitions the replicas `to`, the preferred leader first.
     pub fn plan_move<'a>(&'a self, topic: &'a Topic, to: &'a [i32]) -> LocalBoxFuture<'a, Result<Plan>> {
         Box::pin(async move {
-            let moves = self.reassignments().await?;
+            let (moves, cluster) = tokio::try_join!(self.reassignments(), self.cluster())?;
+            check_target(topic, &cluster, to)?;
             let mut plan = Plan::default();
             let mut targets = Vec::new();
-            let mut shrinking = BTreeMap::<usize, usize>::new();
+            let mut factors = Vec::new();
             for Partition { partition: index, replicas, .. } in &topic.partitions {
                 let name = format!("{}-{index}", topic.name);
                 let moving = move_of(&moves, topic, *index);
@@ -61,36 +78,39 @@ impl Admin {
                 let current = without(replicas, moving.map_or(&[], |it| &it.adding));
                 plan.changes.push(format!("Move {name} from brokers {} to {}.", ids(&current), ids(to)));
                 plan.warnings.extend(moving.map(|_| format!("This replaces the move of {name} to {}.", ids(&target))));
-                if current.len() > to.len() {
-                    *shrinking.entry(current.len()).or_default() += 1;
-                }
+                factors.push(current.len());
                 targets.push((*index, Some(to.to_vec())));
             }
             if targets.is_empty() {
                 return Ok(plan);
             }
-            for (factor, partitions) in &shrinking {
-                let partitions = count(partitions, "partition");
-                plan.warnings
-                    .push(format!("This deletes {} of the {factor} replicas of {partitions}.", factor - to.len()));
-            }
-            if let Some(factor) = shrinking.keys().next_back()
-                && let Ok(configs) = self.configs(&Resource::Topic(topic.name.clone())).await
-                && let minimum = min_in_sync(&configs, *factor)
-                && minimum > to.len()
-            {
-                let copies = count(to.len(), "replica");
-                plan.warnings
-                    .push(format!("Writes with acks=all then wait for {copies} instead of at least {minimum}."));
-            }
-            let brokers = self.cluster().await?.brokers;
-            let down = brokers.iter().filter(|broker| broker.fenced && to.contains(&broker.id));
+            plan.warnings.extend(self.replica_warnings(&topic.name, &factors, to.len()).await);
+            let down = cluster.brokers.iter().filter(|broker| broker.fenced && to.contains(&broker.id));
             plan.warnings.extend(
                 down.map(|it| format!("Broker {} is down; a move to it cannot finish until it returns.", it.id)),
             );
             plan.steps.push(Step::Reassign(topic.name.clone(), targets));
             Ok(plan)
         })
+    }
+
+    /// Says what partitions with these replication factors lose if they get `to` replicas.
+    pub async fn replica_warnings(&self, topic: &str, factors: &[usize], to: usize) -> Vec<String> {
+        let mut shrinking = BTreeMap::<usize, usize>::new();
+        factors.iter().filter(|factor| **factor > to).for_each(|factor| *shrinking.entry(*factor).or_default() += 1);
+        let mut warnings = Vec::from_iter(shrinking.iter().map(|(factor, partitions)| {
+            let partitions = count(partitions, "partition");
+            format!("This deletes {} of the {factor} replicas of {partitions} of topic {topic}.", factor - to)
+        }));
+        if let Some(factor) = shrinking.keys().next_back()
+            && let Ok(configs) = self.configs(&Resource::Topic(topic.to_owned())).await
+            && let minimum = min_in_sync(&configs, *factor)
+            && minimum > to
+        {
+            let copies = count(to, "replica");
+            warnings.push(format!("Writes with acks=all then wait for {copies} instead of at least {minimum}."));
+        }
+        warnings
     }
 
     /// Plans to cancel the moves of these partitions. Kafka's cancellation forgets the order of the replicas, which
@@ -133,18 +153,18 @@ impl Admin {
             let responds = |id: &i32| cluster.live_brokers().contains(id) && dirs.iter().any(|dir| dir.broker == *id);
             let progress = |reassignment: Reassignment| {
                 let key = (reassignment.topic.as_str(), reassignment.partition);
-                let Reassignment { replicas, adding, .. } = &reassignment;
-                let stuck = match adding.iter().find(|id| !responds(id)) {
+                let Reassignment { replicas, adding, removing, .. } = &reassignment;
+                let has_source = without(replicas, adding).iter().any(responds);
+                let bytes = sizes.get(&key).filter(|_| has_source).map(|bytes| bytes * adding.len() as u64);
+                let copied_bytes = adding.iter().filter_map(|id| copied.get(&(*id, key))).sum();
+                // After the copy, the move also waits for enough of the replicas that stay.
+                let is_copied = bytes.is_some_and(|bytes| copied_bytes >= bytes);
+                let awaited = if is_copied { &without(replicas, removing) } else { adding };
+                let stuck = match awaited.iter().find(|id| !responds(id)) {
                     Some(id) => Some(format!("broker {id} is down")),
-                    None if !without(replicas, adding).iter().any(responds) => Some("no broker has a copy".to_owned()),
-                    None => None,
+                    None => (!has_source).then(|| "no broker has a copy".to_owned()),
                 };
-                MoveProgress {
-                    bytes: sizes.get(&key).map(|bytes| bytes * adding.len() as u64),
-                    copied_bytes: adding.iter().filter_map(|id| copied.get(&(*id, key))).sum(),
-                    stuck,
-                    reassignment,
-                }
+                MoveProgress { bytes, copied_bytes, stuck, reassignment }
             };
             Ok(moves.into_iter().map(progress).collect())
         })

@@ -50,6 +50,7 @@ impl Move {
     pub(super) async fn run(&self, admin: &Admin) -> anyhow::Result<ExitCode> {
         let mut topic = admin.topic(&self.selection.topic).await?;
         topic.select(&self.selection.partitions)?;
+        let mut is_unchanged = false;
         if let Some((broker, path)) = self.broker.zip(self.log_dir.as_ref()) {
             topic.partitions.retain(|partition| partition.replicas.contains(&broker));
             ensure!(!topic.partitions.is_empty(), "broker {broker} has no replica of these partitions");
@@ -70,12 +71,11 @@ impl Move {
                 return self.args.preview(&plan);
             }
             self.move_to_brokers(admin, &topic, &plan).await?;
-            if plan.changes.is_empty() {
-                self.args.note("The partitions already have these replicas.");
-            }
+            is_unchanged = plan.changes.is_empty();
         }
         let verb = match (self.cancel, self.no_wait) {
             (true, _) => "Cancelled the move of",
+            _ if is_unchanged => "Kept the replicas of",
             (false, true) => "Started to move",
             (false, false) => "Moved",
         };

@@ -72,7 +72,7 @@ pub struct Alter {
     #[arg(long)]
     no_wait: bool,
     /// Print the changes and their warnings, without making them.
-    #[arg(long, conflicts_with_all = ["partitions", "replication_factor"])]
+    #[arg(long, conflicts_with = "partitions")]
     dry_run: bool,
 }
 
@@ -99,9 +99,13 @@ impl Create {
         if self.update {
             args.check_target()?;
         }
-        self.config.iter().filter_map(|(key, value)| short_retention(key, value)).for_each(|warning| warn(&warning));
+        self.warnings().for_each(|warning| warn(&warning));
         let deadline = Instant::now() + args.wait.unwrap_or_default();
         args.for_each(&self.topics, async |name| self.create(admin, name, deadline).await).await
+    }
+
+    fn warnings(&self) -> impl Iterator<Item = String> {
+        self.config.iter().filter_map(|(key, value)| short_retention(key, value))
     }
 
     async fn create(&self, admin: &Admin, name: &str, deadline: Instant) -> admin::Result<(&'static str, String)> {
@@ -134,7 +138,8 @@ impl Create {
             }
         }
         let plan = plan_configs(admin, name, &self.config, &[]).await?;
-        plan.warnings.iter().for_each(|warning| warn(warning));
+        let printed = Vec::from_iter(self.warnings());
+        plan.warnings.iter().filter(|warning| !printed.contains(warning)).for_each(|warning| warn(warning));
         plan.apply(admin).await?;
         let current = admin.topic(name).await?;
         let existing = current.partitions.len() as i32;
@@ -160,13 +165,21 @@ impl Alter {
             }
             plans.insert(name.as_str(), plan);
         }
+        let factor = self.replication_factor.map(usize::from);
+        let topics = admin.topics(Some(&self.topics)).await?;
+        for (topic, factor) in topics.iter().filter_map(|topic| Some((topic, factor?))) {
+            let factors = Vec::from_iter(topic.partitions.iter().map(|partition| partition.replicas.len()));
+            all.warnings.extend(admin.replica_warnings(&topic.name, &factors, factor).await);
+            if self.dry_run && !plan_replication_factor(&admin.load(&[]).await?, &topic.name, factor)?.is_empty() {
+                all.changes.push(format!("Give each partition of topic {} {}.", topic.name, count(factor, "replica")));
+            }
+        }
         if self.dry_run {
             plans.into_values().try_for_each(|plan| plan.map(drop))?;
             return args.preview(&all);
         }
         args.review(&all)?;
-        let factor = self.replication_factor.map(usize::from);
-        for topic in admin.topics(Some(&self.topics)).await? {
+        for topic in topics {
             if let Some(factor) = factor.filter(|factor| topic.partitions.iter().any(|it| it.replicas.len() > *factor))
             {
                 args.confirm(format!(

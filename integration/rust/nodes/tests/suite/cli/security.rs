@@ -1,6 +1,9 @@
 //! `--command-config`, `goatq user`, `goatq acl` and `goatq quota`, over TLS and SCRAM.
 
+use goatq_integration::cluster::send_request;
 use goatq_integration::node::free_port;
+use goatq_protocol::message::CreateAclsRequest;
+use goatq_protocol::message::create_acls::AclCreation;
 use serde_json::json;
 use tempfile::TempDir;
 
@@ -242,4 +245,24 @@ fn a_denial_on_a_topic_names_the_missing_operation() {
     }
     root.ok("acl create --allow-principal app --operation describe-configs --topic t");
     needs("topic alter t -c max.message.bytes=2000000 -y", "AlterConfigs");
+}
+
+#[test]
+fn a_malformed_acl_is_deleted_without_the_one_that_works() {
+    let secured = Secured::start();
+    let root = secured.login("root", "secret");
+    let creations = vec![AclCreation {
+        resource_type: 2,
+        resource_name: "orders".into(),
+        resource_pattern_type: 3,
+        principal: "user:bob".into(),
+        host: "*".into(),
+        operation: 3,
+        permission_type: 3,
+    }];
+    assert_eq!(send_request(&secured.node, &CreateAclsRequest { creations }, 3).unwrap().results[0].error_code, 0);
+    root.ok("acl create --allow-principal user:bob --topic orders --operation read");
+    assert_eq!(column(&root.json("acl list"), "principal").as_array().unwrap().len(), 2);
+    root.ok("acl delete --principal user:bob -y");
+    assert_eq!(column(&root.json("acl list --principal user:bob"), "principal"), json!(["User:bob"]));
 }
