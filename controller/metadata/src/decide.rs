@@ -29,6 +29,8 @@ use crate::{
 
 pub mod acls;
 pub mod alter_partition;
+#[cfg(test)]
+mod any_config;
 pub mod backups;
 pub mod brokers;
 pub mod cluster;

@@ -1,29 +1,13 @@
 use super::*;
+use crate::decide::any_config::AnyConfig;
 use crate::decide::configs::ConfigOperation;
 use crate::decide::topics::{DeleteTopics, TopicReference};
-use crate::decide::{ConfigValidator, InvalidConfig, TopicDefaults, acls::CreateAcls};
+use crate::decide::{TopicDefaults, acls::CreateAcls};
 use crate::entropy::Entropy;
 use crate::feature::SupportedFeatures;
-use crate::image::{AclOperation, ConfigKind, PatternType, ResourceType, records};
+use crate::image::{AclOperation, PatternType, ResourceType, records};
 use crate::record::{FormatLevelRecord, RegisterBrokerRecord, SourceProperty};
 use crate::replay::replay;
-
-#[derive(Debug)]
-struct AnyConfig;
-
-impl ConfigValidator for AnyConfig {
-    fn validate(&self, _: &ConfigResource, _: &BTreeMap<String, String>, _: &[&str]) -> Result<(), InvalidConfig> {
-        Ok(())
-    }
-
-    fn list_base(&self, _: &ConfigResource, _: &str) -> Option<String> {
-        None
-    }
-
-    fn is_sensitive(&self, _: ConfigKind, _: &str) -> bool {
-        false
-    }
-}
 
 struct Cluster {
     image: MetadataImage,

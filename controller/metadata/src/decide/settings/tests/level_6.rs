@@ -1,30 +1,13 @@
 //! The derived defaults and the shared retention.
 
 use super::*;
+use crate::decide::any_config::AnyConfig;
 use crate::decide::features::FeatureRefusal;
-use crate::decide::{ConfigValidator, Context, InvalidConfig, derived_defaults};
+use crate::decide::{Context, derived_defaults};
 use crate::durability::Marks;
 use crate::entropy::Entropy;
 use crate::feature::SupportedFeatures;
-use crate::image::ConfigKind;
 use Durability::{Fsync, FsyncMajority};
-
-#[derive(Debug)]
-struct AcceptAll;
-
-impl ConfigValidator for AcceptAll {
-    fn validate(&self, _: &ConfigResource, _: &BTreeMap<String, String>, _: &[&str]) -> Result<(), InvalidConfig> {
-        Ok(())
-    }
-
-    fn list_base(&self, _: &ConfigResource, _: &str) -> Option<String> {
-        None
-    }
-
-    fn is_sensitive(&self, _: ConfigKind, _: &str) -> bool {
-        false
-    }
-}
 
 impl Cluster {
     /// Three brokers at level 5 with these lines, and a topic `t` with this ISR.
@@ -68,7 +51,7 @@ impl Cluster {
     fn raise(&mut self) -> Result<(), FeatureRefusal> {
         let records = derived_defaults::records(&Context {
             image: &self.image,
-            validator: &AcceptAll,
+            validator: &AnyConfig,
             defaults: &TopicDefaults::default(),
             supported: &SupportedFeatures::current(),
             entropy: &mut Entropy::from_number(1),
