@@ -40,6 +40,7 @@ pub mod directories;
 pub mod elect_leaders;
 pub mod features;
 pub mod fencing;
+pub mod guardrails;
 pub mod log_starts;
 pub mod losses;
 pub mod maintenance;

@@ -26,7 +26,8 @@ pub use policy::CommitPolicy;
 pub const ALL_SYNCS: usize = usize::MAX;
 
 /// A value of the topic config `durability`, from the weakest to the safest.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
 pub enum Durability {
     PageCache,
     FsyncMajority,

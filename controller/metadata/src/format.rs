@@ -66,6 +66,8 @@ gates! {
     MajoritySyncs = 5,
     /// An unset minimum ISR and durability follow each partition's replicas, and all nodes share the retention.
     DerivedDefaults = 6,
+    /// Rules for the topics that users create and change.
+    Guardrails = 6,
     /// A dead-letter topic without a retention of its own keeps its records.
     KeptDeadLetters = 6,
 }

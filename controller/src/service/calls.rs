@@ -20,6 +20,7 @@ use goatq_metadata::{
         directories::AssignDirectories,
         elect_leaders::{ElectLeaders, ElectLongest},
         features::UpdateFeatures,
+        guardrails::ChangeGuardrails,
         log_starts::RecordLogStarts,
         losses::ReportLosses,
         mirrors::{ChangeMirror, CreateMirror},
@@ -208,7 +209,7 @@ calls! {
     ChangeRemoteLog, RecordLogStarts, RemoveRemoteLogs, SwapStoreAnnotation,
     AlterToken, CreateToken, RemoveExpiredTokens, RecordBackup,
     ConfigureWithOwner, SetMirrorOwner, SwapSqsValue,
-    ChangeMirror, CreateMirror,
+    ChangeGuardrails, ChangeMirror, CreateMirror,
     AllocateProducerIds, AssignDirectories, ChangeBroker, CreateAcls,
     DeleteAcls, DeleteTopics, ElectLongest, ReportLosses, UnregisterBroker;
     AlterConfigs, IncrementalAlterConfigs, CompareClock, CreatePartitions, CreateTopics, DescribeUsage, ReadSnapshot,

@@ -11,6 +11,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::backups::BackupSeries;
+use super::guardrails::Bounds;
 use super::log_starts::LogStart;
 use super::mirrors::Gaps;
 use super::mirrors::reversal::{Origin, Rewind};
@@ -33,6 +34,7 @@ subjects! {
     CLUSTER_SETTINGS: <String, String> = "cluster-settings", Plain;
     COPIED_KEYS: <String, Uuid> = "copied-access-key", Plain;
     DEAD_LETTER_OWNER: <String, String> = "dead-letter-owner", Plain;
+    GUARDRAILS: <String, Bounds> = "guardrail", Plain;
     HISTORY: <String, ClusterOrigin> = "history", Plain;
     LOG_STARTS: <(Uuid, i32), LogStart> = "log-start", Plain;
     MIRROR_ACLS: <Acl, String> = "mirror-acls", Plain;
@@ -164,7 +166,7 @@ macro_rules! stored {
 }
 
 stored!(String, Uuid, i32, i64 => ToString::to_string, parse);
-stored!(Acl, BackupSeries, ClusterOrigin, ConfigResource, Gaps, LogStart => to_json, from_json);
+stored!(Acl, BackupSeries, Bounds, ClusterOrigin, ConfigResource, Gaps, LogStart => to_json, from_json);
 stored!(FileSettings, Marks, MirrorRecord, Origin, Rewind => to_json, from_json);
 
 fn parse<T: FromStr>(text: &str) -> Option<T> {

@@ -42,12 +42,18 @@ fn stored_strings_stay_as_released() {
         r#""acls":true,"promoted":false,"removed":false}"#
     );
     let marks = r#"{"crashed":{"1":2},"lossy":{"2":"possible","3":"certain"},"changing":{"1":0},"changed_in":7}"#;
+    let bounds = concat!(
+        r#"{"min_replicas":3,"max_replicas":null,"min_insync_replicas":2,"max_partitions":12,"#,
+        r#""max_total_partitions":99,"max_retention_ms":1,"max_retention_bytes":2,"#,
+        r#""min_durability":"fsync-majority","forbids_unclean_elections":true}"#
+    );
     let pinned = [
         pin(ACCESS_KEYS, ["access-key", "GQAK", "{}"]),
         pin(BACKUPS, ["backup", "$ID", r#"{"location":"s3://b","announced_ms":2,"completed_ms":1}"#]),
         pin(CLUSTER_SETTINGS, ["cluster-settings", "min.insync.replicas", "2"]),
         pin(COPIED_KEYS, ["copied-access-key", "GQAK", "$ID"]),
         pin(DEAD_LETTER_OWNER, ["dead-letter-owner", "jobs", "{}"]),
+        pin(GUARDRAILS, ["guardrail", "", bounds]),
         pin(HISTORY, ["history", "origin", r#"{"time_ms":1,"directory_id":"$ID"}"#]),
         pin(LOG_STARTS, ["log-start", "$ID/3", r#"{"offset":7,"leader_epoch":1}"#]),
         pin(MIRROR_ACLS.of_mirror(id), ["mirror-acls/$ID", acl, ""]),
