@@ -164,11 +164,16 @@ test("a reset commits the offsets of its preview", async () => {
 
 test("a move shows its bytes, its form holds the target, and a revert keeps the leader", async () => {
   await createOn("images", "2,3", { "leader.replication.throttled.replicas": "*" });
+  // A move keeps a leader that is among its replicas.
+  await command(node, "cluster", "elect-leaders");
+  await eventually(async () => assert.equal((await partitionOf("images")).leader, 2));
   for (let n = 0; n < 4; n++) await produce("images", 1, { value: "x".repeat(700_000) });
   await node.call("PATCH", "configs?cluster=true", { "leader.replication.throttled.rate": "1" });
+  await node.call("PATCH", "topic?name=images", { partitions: 2 });
   await node.call("POST", "reassignments?topic=images", { partition: 0, replicas: [1, 3] });
   await tab.go("topic?name=images&tab=partitions");
-  await tab.press("Reassign");
+  await tab.see("2 partitions · replication factor 2 to 3");
+  await tab.press("Reassign", /^0/);
   assert.equal(await tab.page.getByLabel("Broker ids").inputValue(), "1, 3");
   await tab.press("Cancel");
   await tab.go("reassignments");
@@ -179,6 +184,8 @@ test("a move shows its bytes, its form holds the target, and a revert keeps the 
   await tab.see("No reassignments in progress");
   const { leader, replicas } = await partitionOf("images");
   assert.deepEqual({ leader, replicas }, { leader: 2, replicas: [2, 3] });
+  await tab.go("topic?name=images");
+  await tab.see("2 partitions · replication factor 2 ·");
 });
 
 test("a deletion says whether it is final, whichever node receives it", async () => {
@@ -271,10 +278,14 @@ test("with one node down, a move to it is stuck, a purge reports its part, and t
   await command(node, "queue", "create", "jobs");
   for (const partition of [0, 1, 2]) await produce("jobs", 100, { value: "job", partition });
   await createOn("single", "1");
+  await createOn("shrinking", "1,2,3");
   assert.equal(await nodes[2].end("TERM"), 0);
   await eventually(() => node.call("POST", "reassignments?topic=single", { partition: 0, replicas: [3] }));
+  // This move copies nothing, and waits for a replica that stays.
+  await node.call("POST", "reassignments?topic=shrinking", { partition: 0, replicas: [1, 3] });
   await tab.go("reassignments");
-  await tab.see("Stuck: broker 3 is down");
+  await tab.row(/single.*Stuck: broker 3 is down/).waitFor();
+  await tab.row(/shrinking.*Stuck: broker 3 is down/).waitFor();
   const { warnings } = await node.call("DELETE", "topic?name=jobs&dry_run=true");
   assert.match(warnings.join(), /an unknown number of records.*at least 200 unfinished jobs/);
   const purge = await node.callAs("admin", "POST", "queue/purge?name=jobs", { confirmed: true });
@@ -283,6 +294,30 @@ test("with one node down, a move to it is stuck, a purge reports its part, and t
   await tab.press("Check for risks");
   await tab.see(/Checked at \d\d:\d\d/);
   await tab.see(/The last check has found \d+ critical risk/);
+  const risks = tab.page.getByRole("region", { name: "Risks" });
+  await risks.locator("code", { hasText: /^goatq / }).first().waitFor();
+  assert.doesNotMatch(await risks.innerText(), /`/);
+});
+
+test("a deletion's warning does not wait for a broker that hangs", async () => {
+  // Nothing fences the broker, so only the plan's own bound ends the wait.
+  const [first, second] = await startCluster(["broker,controller", "broker"], { "broker.session.timeout.ms": 600_000 });
+  await command(first, "cluster", "wait", "--brokers", "2");
+  await first.call("POST", "topics", { name: "slow", replication_factor: 1 });
+  await command(first, "cluster", "move", "slow", "--to", "2");
+  await eventually(() => first.call("POST", "records?topic=slow", [{ value: "a" }]));
+  const warnings = async () => {
+    const options = { signal: AbortSignal.timeout(15_000) };
+    const { body } = await first.callAs("admin", "DELETE", "topic?name=slow&dry_run=true", undefined, options);
+    return JSON.parse(body).warnings;
+  };
+  await eventually(async () => assert.equal((await warnings())[1], "Topic slow has up to 1 record."));
+  process.kill(second.pid, "SIGSTOP");
+  try {
+    assert.deepEqual(await warnings(), ["The deletion is final.", "Topic slow has an unknown number of records."]);
+  } finally {
+    await Promise.all([first.end("KILL"), second.end("KILL")]);
+  }
 });
 
 test("without a quorum, no user sees a healthy cluster, and an ended session says so", async () => {

@@ -85,6 +85,24 @@ test("a search shows its progress, stops, continues, and finds escaped text amon
   assert.deepEqual(await keys(tab), ["event-7"]);
 });
 
+test("a stopped search continues after a live tail, and covers the rest", async () => {
+  let calls = 0;
+  const hold = (route: Route) => (++calls === 2 ? undefined : route.continue());
+  await tab.page.route("**/records/search?*", hold);
+  await search(tab, "events", { Where: "@.offset == 0" });
+  await eventually(() => assert.equal(calls, 2));
+  await tab.press("Stop");
+  await tab.see("Stopped at");
+  await Promise.all([tab.page.waitForResponse("**/records/search?*"), tab.press("Live tail")]);
+  await tab.page.locator(".badge", { hasText: "Live" }).waitFor();
+  await tab.press("Live tail");
+  await tab.see("Stopped at");
+  await tab.press("Continue");
+  await tab.see("3 records of 30,000 read. The search is complete.");
+  assert.deepEqual(await keys(tab), ["event-2", "event-1", "event-0"]);
+  await tab.page.unroute("**/records/search?*");
+});
+
 test("a filter selects by key, header and field, within a time range", async () => {
   await search(tab, "events", { Where: "@.headers.source == 'web' || @.value.customer.name == 'Müller'" });
   await tab.see("The search is complete");
