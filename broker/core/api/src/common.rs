@@ -11,6 +11,7 @@ pub(super) mod commit_offsets;
 pub(super) mod config_resource;
 pub(super) mod cordons;
 pub(super) mod current_metadata;
+mod dead_letter_name;
 pub(super) mod distinct;
 pub(super) mod group_description;
 pub(super) mod group_error;

@@ -14,9 +14,7 @@ use goatq_cluster::inter_broker::InterBrokerClient;
 use goatq_cluster::metadata::applied::AppliedMetadata;
 use goatq_cluster::peers::PeerError;
 use goatq_config::LiveConfig;
-use goatq_config::queue::{
-    DEAD_LETTERS_ENABLE, DeadLetterConfig, DeadLetterPolicy, GroupQueue, accepts_dead_letters, registry,
-};
+use goatq_config::queue::{DEAD_LETTERS_ENABLE, DeadLetterConfig, DeadLetterPolicy, GroupQueue, accepts_dead_letters};
 use goatq_metadata::image::{ConfigResource, MetadataImage};
 use goatq_partition::fetch::planner::Isolation;
 use goatq_partition::validate::{AppendTime, ValidationMode};
@@ -210,10 +208,7 @@ impl DeadLetters {
         let policy = self.parts.config.with_layers(DeadLetterPolicy::build);
         match image.topics.by_name(topic) {
             None if !policy.auto_create => Err(DeadLetterError::Missing),
-            // In SQS, a dead-letter queue is an ordinary queue with any name.
-            _ if !topic.starts_with(&policy.name_prefix) && !registry::has_own_topic(image, topic) => {
-                Err(DeadLetterError::Prefix(policy.name_prefix))
-            }
+            _ if !policy.allows_name(image, topic) => Err(DeadLetterError::Prefix(policy.name_prefix)),
             _ if topic == source.topic() => Err(DeadLetterError::Loop),
             Some(_) if !accepts_dead_letters(image, topic) => Err(DeadLetterError::NotEnabled),
             Some(found) if image.topics.mirrors().is_read_only(found.id) && !source.is_mirrored() => {

@@ -125,6 +125,12 @@ impl DeadLetterPolicy {
             name_prefix: layers.get("errors.deadletterqueue.topic.name.prefix").unwrap_or_default(),
         }
     }
+
+    /// Returns whether a topic of this name may get dead letters. In SQS, a dead-letter queue is an ordinary queue with
+    /// any name.
+    pub fn allows_name(&self, image: &MetadataImage, topic: &str) -> bool {
+        topic.starts_with(&self.name_prefix) || registry::has_own_topic(image, topic)
+    }
 }
 
 /// The wait between a failed delivery and the next.

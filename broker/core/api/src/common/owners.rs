@@ -9,6 +9,7 @@ use goatq_metadata::decide::configs::{AlterConfigsResponse, ConfigChange, Config
 use goatq_metadata::decide::owners::{ConfigUpdate, ConfigureWithOwner};
 use goatq_metadata::image::{AclOperation, ConfigKind, ConfigResource};
 
+use super::dead_letter_name;
 use super::submit::{WireError, submit};
 use crate::RequestContext;
 
@@ -73,7 +74,7 @@ impl Claims {
     ///
     /// # Errors
     /// The changes send records to a topic on which the client lacks Write, let a queue reject its producers, or make a
-    /// queue read one on which the client lacks Read.
+    /// queue read one on which the client lacks Read. Or they give a queue a dead-letter topic that cannot work.
     pub(crate) fn add(
         &mut self,
         cx: &RequestContext,
@@ -108,6 +109,7 @@ impl Claims {
         if let Some(topic) = topic {
             cx.require_on_topic(AclOperation::Write, topic, "Sending dead letters")?;
         }
+        dead_letter_name::check(cx, &resource.name, &before, &after)?;
         if copies || topic.is_some() {
             self.claimed.insert(resource.name.clone());
         }

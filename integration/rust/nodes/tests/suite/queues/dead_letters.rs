@@ -2,9 +2,10 @@
 
 use goatq_integration::cluster::wait_for_brokers;
 use goatq_integration::peer::Peer;
+use goatq_protocol::message::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
 use goatq_protocol::message::share_acknowledge::{AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch};
 use goatq_protocol::message::share_fetch::{ShareFetchPartition, ShareFetchTopic};
-use goatq_protocol::message::{ShareAcknowledgeRequest, ShareFetchRequest};
+use goatq_protocol::message::{IncrementalAlterConfigsRequest, ShareAcknowledgeRequest, ShareFetchRequest};
 
 use super::*;
 use crate::groups::shares::SMALL_INTERNAL_TOPICS;
@@ -137,6 +138,42 @@ fn a_record_stays_until_its_dead_letter_is_written() {
     await_metric(&nodes, "goatq_queue_records_total", 1);
     await_metric(&nodes, "goatq_queue_dead_letters_failing", 0);
     assert_eq!(read(&nodes, "dlq.jobs"), [letter("", 0, 1, "Offset rejected by client.")]);
+}
+
+#[test]
+fn the_broker_refuses_a_queue_whose_dead_letter_topic_cannot_work() {
+    const NAME: &str = "errors.deadletterqueue.topic.name";
+    let node = Node::start(&SMALL_INTERNAL_TOPICS).unwrap();
+    create(&node, TOPIC, &[1], "queue.enable=true");
+    let alter = |group: &str, text: &str| {
+        let config = |(name, value): (&str, &str)| AlterableConfig {
+            name: name.into(),
+            value: Some(value.into()),
+            ..Default::default()
+        };
+        let configs = pairs(text).map(config).collect();
+        let resources = vec![AlterConfigsResource { resource_type: 32, resource_name: group.into(), configs }];
+        let request = IncrementalAlterConfigsRequest { resources, ..Default::default() };
+        let response = send_request(&node, &request, 1).unwrap().responses.remove(0);
+        (response.error_code, response.error_message.unwrap_or_default())
+    };
+    let refuses = |group: &str, text: &str| {
+        let (code, message) = alter(group, text);
+        assert_eq!(code, ErrorCode::InvalidConfig.code(), "{text}");
+        assert!(message.contains(&format!("Use a name such as dlq.{group}.")), "{message}");
+    };
+    refuses("a", &format!("queue.topics={TOPIC} {NAME}=failed"));
+    assert_eq!(alter("a", &format!("{NAME}=failed")).0, 0, "Kafka accepts this for a plain share group");
+    refuses("a", &format!("queue.topics={TOPIC}"));
+    assert_eq!(alter("a", &format!("queue.topics={TOPIC} {NAME}=dlq.a")).0, 0);
+    refuses("a", &format!("{NAME}=failed"));
+
+    // As in SQS, another queue takes the letters. Its end does not block other changes.
+    succeeds(&node, "queue create failed");
+    assert_eq!(alter("a", &format!("{NAME}=failed")).0, 0);
+    succeeds(&node, "queue delete failed");
+    assert_eq!(alter("a", &format!("{NAME}=failed queue.ttl.ms=60000")).0, 0);
+    refuses("b", &format!("queue.topics={TOPIC} {NAME}=failed"));
 }
 
 #[test]
