@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use bytestring::ByteString;
 use goatq_auth::quotas::QuotaType;
+use goatq_config::queue::registry;
 use goatq_metadata::image::AclOperation;
 use goatq_net::Outcome;
 use goatq_protocol::message::fetch::LeaderIdAndEpoch;
@@ -71,6 +72,7 @@ async fn process(
         epoch: request.share_session_epoch,
         connection: cx.connection.id,
         holder: cx.holder(),
+        is_queue: request.share_session_epoch == FIRST && registry::is_registered(&cx.node.image(), &group),
         partitions: partitions.collect(),
         forgotten: forgotten.collect(),
     };

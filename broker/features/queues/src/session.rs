@@ -18,6 +18,7 @@ const SESSION_BYTES: usize = 512;
 /// A partition in the session, and in the fetch that waits for it.
 const PARTITION_BYTES: usize = 256;
 /// Only their number limits sessions of this size, so that workers can drain the queues that fill the pool.
+/// Queues may exceed that number, and the pool must then have room for theirs.
 const SMALL_SESSION_BYTES: usize = 4 << 10;
 
 /// Why a request's session was rejected.
@@ -48,6 +49,8 @@ pub struct ShareSessionRequest<'a> {
     pub epoch: i32,
     pub connection: u64,
     pub holder: Holder,
+    /// Whether the request opens the session of a registered queue.
+    pub is_queue: bool,
     /// Partitions to add.
     pub partitions: PartitionList,
     /// Partitions to remove.
@@ -65,13 +68,17 @@ struct Session {
     partitions: PartitionList,
     /// Rotates the read order, so that each partition is sometimes read first.
     rotation: usize,
+    is_queue: bool,
     lease: Lease,
 }
 
 /// All sessions of a node.
 #[derive(Debug)]
 pub(crate) struct Sessions {
+    /// The limit of `plain`.
     max: usize,
+    /// The number of sessions that belong to no queue.
+    plain: usize,
     pool: Pool,
     all: BTreeMap<Member, Session>,
     /// The members of closed sessions, until [`Self::on_released`]. The call that closes a session also releases it.
@@ -94,9 +101,9 @@ fn updated(
     if partitions.len() > MAX_PARTITIONS { Err(SessionError::TooManyPartitions) } else { Ok(partitions) }
 }
 
-fn resize(lease: &mut Lease, key: &Member, partitions: usize) -> Result<(), SessionError> {
+fn resize(lease: &mut Lease, key: &Member, partitions: usize, may_force: bool) -> Result<(), SessionError> {
     let bytes = SESSION_BYTES + key.0.len() + key.1.len() + partitions * PARTITION_BYTES;
-    if bytes <= SMALL_SESSION_BYTES {
+    if may_force && bytes <= SMALL_SESSION_BYTES {
         lease.resize(bytes);
     } else if !lease.try_resize(bytes) {
         lease.pool().record(Shortage::Refused, 1);
@@ -107,25 +114,28 @@ fn resize(lease: &mut Lease, key: &Member, partitions: usize) -> Result<(), Sess
 
 impl Sessions {
     pub(crate) fn new(max: usize, pool: Pool) -> Self {
-        Self { max, pool, all: BTreeMap::new(), releasing: Vec::new() }
+        Self { max, plain: 0, pool, all: BTreeMap::new(), releasing: Vec::new() }
     }
 
     /// Opens or updates a session and returns its partitions. A member that replaces its session keeps its acquired
     /// records.
     pub(crate) fn open(&mut self, request: ShareSessionRequest<'_>) -> Result<PartitionList, SessionError> {
-        let ShareSessionRequest { group, member, epoch, connection, holder, partitions, forgotten } = request;
+        let ShareSessionRequest { group, member, epoch, connection, holder, is_queue, partitions, forgotten } = request;
         let key = (own(group), own(member));
+        let queue_sessions = self.all.len() - self.plain;
         if epoch == FIRST {
-            if self.all.len() >= self.max && !self.all.contains_key(&key) {
+            let is_new = !self.all.contains_key(&key);
+            if is_new && !is_queue && self.plain >= self.max {
                 return Err(SessionError::TooMany);
             }
+            let may_force = !is_queue || queue_sessions + usize::from(is_new) <= self.max;
             let partitions = updated(&[], partitions, Vec::new())?;
             let mut lease = self.pool.force(&holder, 0);
             if let Some(replaced) = self.all.get_mut(&key) {
-                resize(&mut replaced.lease, &key, partitions.len())?;
+                resize(&mut replaced.lease, &key, partitions.len(), may_force)?;
                 lease.resize(replaced.lease.bytes());
             } else {
-                resize(&mut lease, &key, partitions.len())?;
+                resize(&mut lease, &key, partitions.len(), may_force)?;
             }
             let session = Session {
                 epoch: next_epoch(FIRST),
@@ -133,9 +143,13 @@ impl Sessions {
                 fetched_on: connection,
                 partitions: partitions.clone(),
                 rotation: 0,
+                is_queue,
                 lease,
             };
-            self.all.insert(key, session);
+            self.plain += usize::from(!is_queue);
+            if let Some(replaced) = self.all.insert(key, session) {
+                self.plain -= usize::from(!replaced.is_queue);
+            }
             return Ok(partitions);
         }
         let session = self.all.get_mut(&key).ok_or(SessionError::NotFound)?;
@@ -146,7 +160,7 @@ impl Sessions {
             return Err(SessionError::InvalidEpoch);
         }
         let partitions = updated(&session.partitions, partitions, forgotten)?;
-        resize(&mut session.lease, &key, partitions.len())?;
+        resize(&mut session.lease, &key, partitions.len(), !session.is_queue || queue_sessions <= self.max)?;
         session.partitions = partitions;
         (session.epoch, session.fetched_on) = (next_epoch(epoch), connection);
         session.rotation = session.rotation.wrapping_add(1);
@@ -180,7 +194,8 @@ impl Sessions {
 
     /// Closes a session and returns whether it existed.
     pub(crate) fn end(&mut self, group: &ByteString, member: &ByteString) -> bool {
-        let Some((ended, _)) = self.all.remove_entry(&(group.clone(), member.clone())) else { return false };
+        let Some((ended, session)) = self.all.remove_entry(&(group.clone(), member.clone())) else { return false };
+        self.plain -= usize::from(!session.is_queue);
         self.releasing.push(ended);
         true
     }
@@ -188,7 +203,11 @@ impl Sessions {
     /// Closes the sessions of a connection and returns their members.
     pub(crate) fn on_disconnect(&mut self, connection: u64) -> Vec<Member> {
         let ended = self.all.extract_if(.., |_, session| session.connection == connection);
-        let members: Vec<_> = ended.map(|(member, _)| member).collect();
+        let mut members = Vec::new();
+        for (member, session) in ended {
+            self.plain -= usize::from(!session.is_queue);
+            members.push(member);
+        }
         self.releasing.extend_from_slice(&members);
         members
     }
@@ -214,6 +233,7 @@ mod tests {
 
     use super::*;
 
+    /// A member whose id starts with `worker` belongs to a queue.
     fn open(
         sessions: &mut Sessions,
         member: &str,
@@ -221,6 +241,7 @@ mod tests {
         indexes: impl IntoIterator<Item = i32>,
     ) -> Result<usize, SessionError> {
         let partitions = indexes.into_iter().map(|index| (Uuid::ZERO, index)).collect();
+        let is_queue = member.starts_with("worker");
         let (group, member) = (&"g".into(), &member.into());
         sessions
             .open(ShareSessionRequest {
@@ -229,6 +250,7 @@ mod tests {
                 epoch,
                 connection: 1,
                 holder: Holder::default(),
+                is_queue,
                 partitions,
                 forgotten: Vec::new(),
             })
@@ -256,6 +278,26 @@ mod tests {
         assert_eq!(open(&mut sessions, "b", FIRST, [0]), Err(SessionError::TooMany));
         assert_eq!(open(&mut sessions, "a", FIRST, 0..100_000), Ok(MAX_PARTITIONS));
         assert_eq!(open(&mut sessions, "a", 1, [100_000]), Err(SessionError::TooManyPartitions));
+    }
+
+    #[test]
+    fn queues_exceed_the_number_of_sessions_while_the_pool_has_room() {
+        let pool = Pool::new(Resource::Queues, 1 << 20);
+        let mut sessions = Sessions::new(1, pool.clone());
+        for member in ["worker-1", "worker-2", "worker-3", "plain", "plain"] {
+            assert_eq!(open(&mut sessions, member, FIRST, [0]), Ok(1), "{member}");
+        }
+        assert_eq!(open(&mut sessions, "other", FIRST, [0]), Err(SessionError::TooMany));
+        assert!(sessions.end(&"g".into(), &"plain".into()));
+        pool.set_limit(1);
+        assert_eq!(open(&mut sessions, "other", FIRST, [0]), Ok(1));
+        assert_eq!(open(&mut sessions, "worker-4", FIRST, [0]), Err(SessionError::NoMemory));
+        assert_eq!(open(&mut sessions, "worker-3", 1, []), Ok(1));
+        assert_eq!(open(&mut sessions, "worker-3", 2, [1]), Err(SessionError::NoMemory));
+        sessions.on_disconnect(1);
+        for member in ["worker-4", "plain"] {
+            assert_eq!(open(&mut sessions, member, FIRST, [0]), Ok(1), "{member}");
+        }
     }
 
     #[test]

@@ -50,6 +50,11 @@ pub fn all(image: &MetadataImage) -> impl Iterator<Item = (&str, &str)> {
     groups(image).flat_map(|(group, overrides)| topics(overrides).map(move |topic| (group, topic)))
 }
 
+/// Returns whether `group` is a registered queue. Only memory bounds the number of its workers.
+pub fn is_registered(image: &MetadataImage, group: &str) -> bool {
+    image.config(&ConfigResource::group(group)).is_some_and(|it| topics(it).next().is_some())
+}
+
 /// Returns whether `group` is a registered queue that does not read `topic`.
 pub fn is_elsewhere(image: &MetadataImage, group: &str, topic: &str) -> bool {
     let overrides = image.config(&ConfigResource::group(group));

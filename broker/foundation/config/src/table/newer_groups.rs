@@ -68,9 +68,9 @@ keys! { pub(super) KEYS:
     "group.share.max.session.timeout.ms" Int Some("60000"), Medium ReadOnly AtLeast(1), Honoured
         "Maximum value of the group config share.session.timeout.ms.";
     "group.share.max.share.sessions" Int Some("2000"), Medium ReadOnly AtLeast(1), Honoured
-        "Maximum number of share sessions on this broker.";
+        "Maximum number of share sessions on this broker, without those of queues.";
     "group.share.max.size" Int Some("200"), Medium ReadOnly Between(1, 1000), Honoured
-        "Maximum number of members in a share group.";
+        "Maximum number of members in a share group that is no queue.";
     "group.share.min.assignment.interval.ms" Int Some("0"), Medium ReadOnly AtLeast(0), Honoured
         "Minimum value of the group config share.assignment.interval.ms.";
     "group.share.min.delivery.count.limit" Int Some("2"), Medium ReadOnly Between(2, 5), Honoured

@@ -6,6 +6,7 @@ mod keeping;
 mod memory;
 mod produce;
 mod retention;
+mod workers;
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
