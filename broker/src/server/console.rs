@@ -25,6 +25,7 @@ use axum::http::{Method, header};
 use axum::response::{IntoResponse, Response};
 use goatq_admin::{Admin, ErrorKind};
 use goatq_api::relay::{Channel, Relay, User};
+use goatq_auth::users::Identity;
 use goatq_cluster::inter_broker::InterBrokerClient;
 use goatq_config::http::HttpConfig;
 use tokio::runtime::Handle;
@@ -121,10 +122,11 @@ impl Console {
     /// Identifies the user, applies their throttle time and reads the arguments.
     async fn admit(&self, visitor: &Visitor<'_>, route: &str, request: &Parts, body: Body) -> Result<Call> {
         let kind = if route.starts_with("records") { "records" } else { "other" };
-        let channel = Channel { principal: visitor.identify().await?, kind };
+        let Identity { principal, groups, .. } = visitor.identify().await?;
+        let channel = Channel { principal, kind };
         let node = visitor.node.clone();
         let relay = self.relay.clone();
-        let user = User { node, relay, channel, peer: visitor.peer.address };
+        let user = User { node, relay, channel, groups, peer: visitor.peer.address };
         let body = read_body(body, MAX_BODY_BYTES).await?;
         match user.throttle_time() {
             Duration::ZERO => {}

@@ -14,6 +14,7 @@ use axum::response::IntoResponse;
 use bytes::{Bytes, BytesMut};
 use futures_util::StreamExt;
 use goatq_admin::ErrorKind;
+use goatq_auth::users::Identity;
 use goatq_config::http::HTTP_LISTENER;
 use goatq_config::schemas::LISTENER;
 use goatq_net::certificates::ListenerTls;
@@ -57,8 +58,8 @@ impl RegistryServer {
     async fn call(&self, peer: &Peer, request: &Parts, body: Body) -> Result<Response, Response> {
         self.check_browser(&request.headers).map_err(error_response)?;
         let visitor = self.logins.visitor(peer, &request.headers).map_err(error_response)?;
-        let principal = visitor.identify().await.map_err(error_response)?;
-        let caller = Caller { principal, peer: peer.address, listener: HTTP_LISTENER.to_owned() };
+        let Identity { principal, groups, .. } = visitor.identify().await.map_err(error_response)?;
+        let caller = Caller { principal, groups, peer: peer.address, listener: HTTP_LISTENER.to_owned() };
         let holder = caller.holder();
         let (body, _lease) = self.read_body(&holder, body).await?;
         peer.extend_deadline();

@@ -70,6 +70,8 @@ gates! {
     Guardrails = 6,
     /// A dead-letter topic without a retention of its own keeps its records.
     KeptDeadLetters = 6,
+    /// Roles have members, and ACLs match the groups of a bearer token.
+    Roles = 6,
 }
 
 /// The cluster is at a format level that this build does not support.

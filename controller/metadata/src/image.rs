@@ -24,7 +24,7 @@ mod remote;
 mod removals;
 mod topics;
 
-pub use acls::{Acl, AclOperation, AclsImage, PatternType, ResourceType};
+pub use acls::{Acl, AclOperation, AclsImage, GROUP_PREFIX, PatternType, ROLE_PREFIX, ResourceType};
 pub use annotations::AnnotationsImage;
 pub use brokers::{BrokerImage, BrokersImage, Endpoint, SecurityProtocol};
 pub use configs::is_paired_credential;

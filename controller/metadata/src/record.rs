@@ -5,6 +5,7 @@
 //! error, because metadata must never be skipped.
 
 use crate::format::Gate;
+use crate::image::ResourceType;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use goatq_protocol::wire::{DecodeError, EncodeError, Versioned};
 
@@ -76,6 +77,8 @@ macro_rules! metadata_records {
             pub fn format_level(&self) -> i16 {
                 match self {
                     MetadataRecord::Config(record) if record.is_annotation() => Gate::Annotations.level(),
+                    MetadataRecord::Acl(acl) | MetadataRecord::MirrorAcl(MirrorAclRecord { acl, .. })
+                        if acl.resource_type == ResourceType::Role.id() => Gate::Roles.level(),
                     $(MetadataRecord::$variant(_) => $level),+
                 }
             }

@@ -161,6 +161,7 @@ fn put_token(image: &mut MetadataImage, record: &DelegationTokenRecord) {
         owner: copy_string(&record.owner),
         requester: copy_string(&record.requester),
         renewers: record.renewers.iter().map(copy_string).collect(),
+        groups: record.groups.iter().map(copy_string).collect(),
         ..*record
     };
     image.configs.tokens.insert(record.token_id.to_string(), token.into());

@@ -12,7 +12,7 @@ use goatq_metadata::{
     backoff::ExponentialBackoff,
     decide::{
         Command,
-        acls::{CreateAcls, DeleteAcls},
+        acls::{CreateAcls, DeleteAcls, EndMemberships},
         alter_partition::AlterPartition,
         backups::RecordBackup,
         brokers::{ChangeBroker, RegisterBroker, UnknownBroker, UnregisterBroker},
@@ -211,7 +211,7 @@ calls! {
     ConfigureWithOwner, SetMirrorOwner, SwapSqsValue,
     ChangeGuardrails, ChangeMirror, CreateMirror,
     AllocateProducerIds, AssignDirectories, ChangeBroker, CreateAcls,
-    DeleteAcls, DeleteTopics, ElectLongest, ReportLosses, UnregisterBroker;
+    DeleteAcls, EndMemberships, DeleteTopics, ElectLongest, ReportLosses, UnregisterBroker;
     AlterConfigs, IncrementalAlterConfigs, CompareClock, CreatePartitions, CreateTopics, DescribeUsage, ReadSnapshot,
     AlterPartitionReassignments, BeginHandover, ConfirmSyncs, ElectLeaders, BrokerReport,
     AddVoter, Announce, Describe, DescribeFormat, ForgetNode, LogDiverged, ProbeLog,

@@ -1,6 +1,7 @@
 //! AlterUserScramCredentials (key 51, version 0; KIP-554): creates, updates and deletes SCRAM credentials.
 //!
-//! Deleting a user's last credential also revokes its access keys. A change to one half of a
+//! Deleting a user's last credential also revokes its access keys, and ends its memberships in the roles that have no
+//! DENY. A change to one half of a
 //! [pair](goatq_auth::pairs) deletes the other, unless the nodes or the caller log in with it. Deleting the half
 //! whose mechanism is off leaves the other too.
 //!
@@ -13,6 +14,7 @@ use bytestring::ByteString;
 use goatq_auth::pairs::{Risk, is_sole_mechanism, risk};
 use goatq_auth::scram::{Credential, Hash, ITERATIONS};
 use goatq_auth::users::{credential, resource, store_credential};
+use goatq_metadata::decide::acls::EndMemberships;
 use goatq_metadata::decide::configs::{ConfigChange, ConfigOperation, IncrementalAlterConfigs, keep_credential};
 use goatq_metadata::image::{AclOperation, MetadataImage, is_paired_credential};
 use goatq_protocol::ErrorCode;
@@ -23,7 +25,7 @@ use goatq_protocol::message::alter_user_scram_credentials::{
 
 use super::common::config_resource::outcome;
 use super::common::current_metadata::await_current;
-use super::common::submit::{WireError, refusal, submit_authorized};
+use super::common::submit::{WireError, refusal, submit, submit_authorized};
 use super::{RequestContext, access_keys};
 
 type Change = Result<ConfigChange, WireError>;
@@ -63,9 +65,9 @@ pub(crate) async fn handle(
         {
             *changes = Err(error);
         }
-        // The keys go first, so that a failure leaves a user who can be deleted again.
+        // The keys and memberships go first, so that a failure leaves a user who can be deleted again.
         if changes.as_ref().is_ok_and(|changes| deletes_user(&image, user, changes))
-            && let Err(error) = access_keys::revoke_all(cx, user).await
+            && let Err(error) = end_access(cx, user).await
         {
             *changes = Err(error);
         }
@@ -90,6 +92,15 @@ pub(crate) async fn handle(
         }
     });
     AlterUserScramCredentialsResponse { throttle_time_ms: 0, results: results.collect() }
+}
+
+async fn end_access(cx: &RequestContext, user: &str) -> Result<(), WireError> {
+    access_keys::revoke_all(cx, user).await?;
+    let member = format!("User:{user}");
+    if cx.node.image().acls.memberships().any(|membership| membership.principal == member) {
+        submit(cx, EndMemberships { member }, 0).await?.iter().for_each(|ended| cx.log_acl_change(ended, false));
+    }
+    Ok(())
 }
 
 /// Refuses to end a password that the nodes would go on accepting.

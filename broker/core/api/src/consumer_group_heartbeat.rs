@@ -104,15 +104,11 @@ async fn join_or_heartbeat(cx: &RequestContext, request: ConsumerGroupHeartbeatR
 /// Lets the coordinator check which topics the client may describe.
 fn describable_topics(cx: &RequestContext) -> TopicFilter {
     let Some(access) = cx.authorizer().cloned() else { return TopicFilter::default() };
-    let principal = cx.connection.login.principal().to_owned();
-    let address = cx.connection.peer.ip().to_canonical();
+    let PrincipalContext { principal, groups, address } = cx.connection.principal_context();
+    let principal = principal.to_owned();
     TopicFilter::new(move |topic| {
-        access.allows(
-            PrincipalContext { principal: &principal, address },
-            AclOperation::Describe,
-            ResourceType::Topic,
-            topic,
-        )
+        let client = PrincipalContext { principal: &principal, groups: groups.clone(), address };
+        access.allows(&client, AclOperation::Describe, ResourceType::Topic, topic)
     })
 }
 

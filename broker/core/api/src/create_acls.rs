@@ -10,11 +10,11 @@ use super::common::acls::{check, parse_acl, submit_acl_change};
 
 pub(crate) async fn handle(cx: &RequestContext, request: CreateAclsRequest) -> CreateAclsResponse {
     let allowed = check(cx, AclOperation::Alter);
-    let rules: Vec<_> = request.creations.iter().map(|new| allowed.clone().and_then(|()| parse_acl(new))).collect();
+    let rules: Vec<_> = request.creations.iter().map(|new| allowed.clone().and_then(|()| parse_acl(cx, new))).collect();
     let acls = rules.iter().flatten().cloned().collect();
     let created = submit_acl_change(cx, allowed, CreateAcls { acls }, ErrorCode::PolicyViolation).await;
     if created.is_ok() {
-        rules.iter().flatten().for_each(|acl| cx.log_acl_change("created ACL", acl));
+        rules.iter().flatten().for_each(|acl| cx.log_acl_change(acl, true));
     }
     let results = rules.into_iter().map(|rule| match rule.and_then(|_| created.clone()) {
         Ok(()) => AclCreationResult::default(),

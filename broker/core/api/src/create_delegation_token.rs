@@ -71,6 +71,7 @@ async fn create(
         issue_timestamp_ms: now_ms,
         expiry_timestamp_ms: max_timestamp_ms.min(now_ms.saturating_add(config.renew_period_ms)),
         max_timestamp_ms,
+        groups: cx.groups_to_store(),
     };
     let command = CreateToken(token.clone());
     if command.is_oversized() {

@@ -25,7 +25,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: DeleteAclsRequest) -> D
     let deleted = submit_acl_change(cx, allowed, DeleteAcls { filters: requested }, ErrorCode::InvalidRequest).await;
     // Several filters may match the same ACL.
     for acl in deleted.iter().flatten().flatten().collect::<BTreeSet<_>>() {
-        cx.log_acl_change("deleted ACL", acl);
+        cx.log_acl_change(acl, false);
     }
     let mut found = deleted.as_ref().map(|deleted| deleted.iter()).map_err(Clone::clone);
     let results = filters.into_iter().map(|filter| {

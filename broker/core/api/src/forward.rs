@@ -8,7 +8,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use goatq_auth::groups::Groups;
 use goatq_auth::login::Login;
+use goatq_auth::users::Identity;
 use goatq_metadata::image::AclOperation;
 use goatq_net::{Chunk, CloseReason, ConnectionInfo, Outcome, Service, Started};
 use goatq_node::Node;
@@ -48,7 +50,8 @@ pub(super) async fn dispatch(
         return Err(io::Error::other(format!("{} cannot be forwarded", header.api_key)));
     }
     let peer = request.peer.parse().map_err(io::Error::other)?;
-    let connection = connection(node, &request.principal, peer, &request.listener);
+    let login = Login::vouched_for(&request.principal, Groups::new(&request.groups, false));
+    let connection = connection(node, login, peer, &request.listener);
     let outcome = match Dispatcher::new(node.clone()).call(&connection, request.frame) {
         Started::Done(outcome) => outcome,
         Started::Running(running) | Started::Alone(running) => running.await,
@@ -75,13 +78,15 @@ pub(super) async fn dispatch(
 }
 
 /// Returns whether an HTTP client may describe the cluster, and audits a denial.
-pub fn may_describe_cluster(node: Arc<Node>, principal: &str, peer: SocketAddr, listener: &str) -> bool {
-    context(node, principal, peer, listener).check_cluster(AclOperation::Describe).is_ok()
+pub fn may_describe_cluster(node: Arc<Node>, user: Identity, peer: SocketAddr, listener: &str) -> bool {
+    context(node, Login::vouched_for(&user.principal, user.groups), peer, listener)
+        .check_cluster(AclOperation::Describe)
+        .is_ok()
 }
 
 /// Returns a context for checking an HTTP client's rights outside a request.
-pub(super) fn context(node: Arc<Node>, principal: &str, peer: SocketAddr, listener: &str) -> RequestContext {
-    let connection = connection(&node, principal, peer, listener);
+pub(super) fn context(node: Arc<Node>, login: Login, peer: SocketAddr, listener: &str) -> RequestContext {
+    let connection = connection(&node, login, peer, listener);
     RequestContext { node, connection, api_version: 0, correlation_id: 0, client_id: None, size: 0 }
 }
 
@@ -100,10 +105,9 @@ fn is_forwardable(header: &RequestHeader) -> bool {
     }
 }
 
-fn connection(node: &Node, principal: &str, peer: SocketAddr, listener: &str) -> Arc<ConnectionInfo> {
+fn connection(node: &Node, login: Login, peer: SocketAddr, listener: &str) -> Arc<ConnectionInfo> {
     let network = &node.config.current().network;
     let is_known = network.listeners.iter().any(|known| known.name == listener);
-    let login = Login::of_certificate(principal.strip_prefix("User:").unwrap_or(principal));
     let listener = if is_known { listener } else { &network.inter_broker_listener };
     Arc::new(ConnectionInfo::new(ConnectionInfo::FORWARDED_ID, listener.to_owned(), peer, login))
 }

@@ -7,6 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use goatq_auth::groups::Groups;
+use goatq_auth::login::Login;
 use goatq_cluster::inter_broker::InterBrokerClient;
 use goatq_metadata::image::{AclOperation, ResourceType};
 use goatq_node::Node;
@@ -62,6 +64,7 @@ pub struct User {
     pub node: Arc<Node>,
     pub relay: Arc<Relay>,
     pub channel: Channel,
+    pub groups: Groups,
     pub peer: SocketAddr,
 }
 
@@ -85,6 +88,7 @@ impl User {
             peer: self.peer.to_string().into(),
             listener: self.relay.listener.as_str().into(),
             frame,
+            groups: self.groups.principals().to_vec(),
         };
         let response = self.route(broker, partition, request).await?;
         if let Ok(ms @ 1..) = u64::try_from(response.user_throttle_ms) {
@@ -107,8 +111,9 @@ impl User {
     /// Returns whether the ACLs allow an operation on some name that starts with `prefix`.
     pub fn is_authorized_for_any(&self, operation: AclOperation, kind: ResourceType, prefix: &str) -> bool {
         let cx = self.context();
-        cx.authorizer()
-            .is_none_or(|access| access.allows_any_with_prefix(cx.principal_context(), operation, kind, prefix))
+        cx.authorizer().is_none_or(|access| {
+            access.allows_any_with_prefix(&cx.connection.principal_context(), operation, kind, prefix)
+        })
     }
 
     /// Like [`Self::is_authorized`], but writes a denial to the audit log.
@@ -122,7 +127,8 @@ impl User {
     }
 
     fn context(&self) -> RequestContext {
-        forward::context(self.node.clone(), &self.channel.principal, self.peer, &self.relay.listener)
+        let login = Login::vouched_for(&self.channel.principal, self.groups.clone());
+        forward::context(self.node.clone(), login, self.peer, &self.relay.listener)
     }
 
     fn throttle(&self, time: Duration) {

@@ -3,6 +3,7 @@
 //! The sender vouches for the user. It must use the inter-broker listener and have ClusterAction.
 
 use bytes::Bytes;
+use goatq_auth::groups::Groups;
 use goatq_metadata::image::AclOperation;
 use goatq_net::{CloseReason, Outcome};
 use goatq_node::schemas::{Call, Caller, Leadership, Response, WriteError};
@@ -28,14 +29,17 @@ pub(super) async fn handle(cx: RequestContext, body: Bytes) -> Outcome {
 
 async fn process(cx: &RequestContext, request: SchemaLeaderRequest) -> SchemaLeaderResponse {
     let leadership = Leadership { topic_id: request.topic_id, epoch: request.leader_epoch };
-    let Some(ForwardedCall { principal, peer, listener, method, target, body }) = request.call else {
+    let Some(ForwardedCall { principal, peer, listener, method, target, body, groups, groups_only_deny }) =
+        request.call
+    else {
         return match cx.node.schemas.read(leadership, request.offset).await {
             Ok((high_watermark, body)) => SchemaLeaderResponse { high_watermark, body, ..Default::default() },
             Err(reason) => failure(ErrorCode::NotLeaderOrFollower, &reason),
         };
     };
     let Ok(peer) = peer.parse() else { return failure(ErrorCode::InvalidRequest, &"the user's address is invalid") };
-    let caller = Caller { principal: principal.to_string(), peer, listener: listener.to_string() };
+    let groups = Groups::new(&groups, groups_only_deny);
+    let caller = Caller { principal: principal.to_string(), groups, peer, listener: listener.to_string() };
     let call = Call { caller, method: method.to_string(), target: target.to_string(), body };
     match cx.node.schemas.write(leadership, &call).await {
         Ok(Response { status, body }) => {

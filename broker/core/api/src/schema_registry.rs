@@ -18,7 +18,7 @@ pub(super) async fn handle(cx: RequestContext, body: Bytes) -> Outcome {
         return cx
             .reply(&SchemaRegistryResponse { error_code: ErrorCode::PolicyViolation.code(), ..Default::default() });
     }
-    let caller = Caller::from(cx.connection.actor());
+    let caller = Caller::from(&*cx.connection);
     let call = Call { caller, method: method.to_string(), target: target.to_string(), body };
     let Response { status, body } = cx.node.schemas.call(&call).await;
     cx.reply(&SchemaRegistryResponse { error_code: 0, status: status.cast_signed(), body })

@@ -130,7 +130,7 @@ async fn copy_denials(cx: &RequestContext, deletion: &TopicDeletionRecord, name:
         (code, message.into())
     });
     submit_acl_change(cx, allowed, CreateAcls { acls: acls.clone() }, ErrorCode::PolicyViolation).await?;
-    acls.iter().for_each(|acl| cx.log_acl_change("created ACL", acl));
+    acls.iter().for_each(|acl| cx.log_acl_change(acl, true));
     Ok(())
 }
 

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use goatq_auth::audit::Actor;
+use goatq_auth::authorizer::PrincipalContext;
 use goatq_auth::login::Login;
 use goatq_config::http::HTTP_LISTENER;
 use goatq_runtime::resources::Holder;
@@ -103,6 +104,16 @@ impl ConnectionInfo {
 
     /// The id for a request of an HTTP client. Its `listener` only selects endpoints, and grants nothing.
     pub const FORWARDED_ID: u64 = u64::MAX;
+
+    /// Identifies the peer for the authorizer.
+    pub fn principal_context(&self) -> PrincipalContext<'_> {
+        let login = &self.login;
+        PrincipalContext {
+            principal: login.principal(),
+            groups: login.groups(),
+            address: self.peer.ip().to_canonical(),
+        }
+    }
 
     /// Identifies the peer for the audit log.
     pub fn actor(&self) -> Actor<'_> {

@@ -210,23 +210,23 @@ impl SaslServer {
         }
     }
 
-    /// Checks a PLAIN or SCRAM user's password for the HTTP port. Returns the principal.
-    pub async fn verify_password(&self, user: &str, password: &str, image: SharedImage) -> Option<String> {
+    /// Checks a PLAIN or SCRAM user's password for the HTTP port.
+    pub async fn verify_password(&self, user: &str, password: &str, image: SharedImage) -> Option<Identity> {
         let user = user.to_owned();
         let password = password.to_owned();
-        let check = move |users: &Users, _| users.has_password(&user, &password, &image).then_some(user);
-        self.http_principal(self.verify(&self.http_slots, check).await).await
+        let check = move |users: &Users, _| users.has_password(&user, &password, &image).then(|| Identity::user(&user));
+        self.delay_failure(self.verify(&self.http_slots, check).await).await
     }
 
-    /// Checks a bearer token for the HTTP port. Returns the principal.
-    pub async fn verify_bearer(&self, token: &str) -> Option<String> {
-        self.http_principal(self.bearer_subject(token).await).await
+    /// Checks a bearer token for the HTTP port.
+    pub async fn verify_bearer(&self, token: &str) -> Option<Identity> {
+        self.delay_failure(self.bearer_identity(token).await).await
     }
 
-    async fn bearer_subject(&self, token: &str) -> Option<String> {
+    async fn bearer_identity(&self, token: &str) -> Option<Identity> {
         let check = |may_fetch| {
             let token = token.to_owned();
-            self.verify(&self.http_slots, move |users, now_ms| users.bearer_subject(&token, now_ms, may_fetch))
+            self.verify(&self.http_slots, move |users, now_ms| users.bearer_identity(&token, now_ms, may_fetch))
         };
         let fetches = match check(true).await {
             Ok(user) => return Some(user),
@@ -242,11 +242,11 @@ impl SaslServer {
         None
     }
 
-    async fn http_principal(&self, user: Option<String>) -> Option<String> {
+    async fn delay_failure(&self, user: Option<Identity>) -> Option<Identity> {
         if user.is_none() {
             tokio::time::sleep(self.users.failure_delay).await;
         }
-        user.map(|user| format!("User:{user}"))
+        user
     }
 
     /// Runs a check, which may derive keys or use Kerberos, off the network thread.

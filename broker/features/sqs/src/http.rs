@@ -9,6 +9,7 @@ use futures_util::FutureExt;
 use goatq_api::relay::{Channel, User};
 use goatq_auth::access_keys::AccessKey;
 use goatq_auth::audit::Actor;
+use goatq_auth::groups::Groups;
 use goatq_auth::login::Login;
 use goatq_config::http::HTTP_LISTENER;
 use goatq_runtime::resources::Resource;
@@ -169,7 +170,13 @@ async fn admit(client: &Client, protocol: Protocol, request: Request<Incoming>) 
     client.slot.set_busy(true);
     let sqs = client.sqs.clone();
     let channel = Channel { principal, kind: action.quota_channel() };
-    let user = User { node: sqs.node.clone(), relay: sqs.relay.clone(), channel, peer: client.peer };
+    let user = User {
+        node: sqs.node.clone(),
+        relay: sqs.relay.clone(),
+        channel,
+        groups: Groups::default(),
+        peer: client.peer,
+    };
     match user.throttle_time() {
         Duration::ZERO => {}
         _ if action == Action::ReceiveMessage => {}

@@ -98,7 +98,13 @@ struct Mover {
 impl Mover {
     fn new(sqs: &Arc<Sqs>, topic_id: Uuid, task: MoveTask) -> Self {
         let channel = Channel { principal: task.principal.clone(), kind: "move" };
-        let user = User { node: sqs.node.clone(), relay: sqs.relay.clone(), channel, peer: task.peer };
+        let user = User {
+            node: sqs.node.clone(),
+            relay: sqs.relay.clone(),
+            channel,
+            groups: Default::default(),
+            peer: task.peer,
+        };
         let (key_id, (origin, region, waits)) = (task.key_id.clone(), Default::default());
         let call = Call { sqs: sqs.clone(), user, key_id, origin, region, trace: None, waits };
         Self { call, topic_id, task, stranded: BTreeMap::new(), stranded_reason: None, has_set_aside: false }

@@ -7,6 +7,7 @@ pub mod access_keys;
 pub mod audit;
 pub mod authorizer;
 mod config;
+pub mod groups;
 pub mod keyring;
 pub mod login;
 pub mod mechanisms;

@@ -11,6 +11,7 @@ use goatq_protocol::ApiKey;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use super::groups::Groups;
 use super::revocations::{Revocation, Revocations, StoredCredential};
 use super::users::{Exchange, Identity};
 
@@ -31,6 +32,8 @@ pub struct Login {
     has_failed: AtomicBool,
     /// Whether the session has a stored credential, so that other connections need no lock to find out.
     is_revocable: AtomicBool,
+    /// Whether the session has groups, for the same reason.
+    has_groups: AtomicBool,
     sasl: Mutex<SaslState>,
     /// The client used SaslHandshake v0, so its tokens have no request header.
     raw_tokens: AtomicBool,
@@ -42,6 +45,8 @@ struct SaslState {
     /// The mechanism of the first session.
     mechanism: Option<&'static str>,
     used_delegation_token: bool,
+    /// Those of the latest session. A new token may have other groups.
+    groups: Groups,
     revocation: Option<Revocation>,
     next_reauthentication: Duration,
 }
@@ -57,6 +62,7 @@ impl Login {
             session_end_ms: AtomicU64::new(if is_required { 0 } else { NEVER }),
             has_failed: AtomicBool::new(false),
             is_revocable: AtomicBool::new(false),
+            has_groups: AtomicBool::new(false),
             sasl: Mutex::default(),
             raw_tokens: AtomicBool::new(false),
         }
@@ -65,6 +71,22 @@ impl Login {
     /// Creates the state of a connection that a client certificate has authenticated.
     pub fn of_certificate(user: &str) -> Self {
         Self { principal: format!("User:{user}").into(), ..Self::new(false) }
+    }
+
+    /// Creates the state for an HTTP user's request. The HTTP port has authenticated the user.
+    pub fn vouched_for(principal: &str, groups: Groups) -> Self {
+        let login = Self::of_certificate(principal.strip_prefix("User:").unwrap_or(principal));
+        login.set_groups(&mut login.sasl.lock(), groups);
+        login
+    }
+
+    fn set_groups(&self, sasl: &mut SaslState, groups: Groups) {
+        self.has_groups.store(!groups.principals().is_empty(), Ordering::Relaxed);
+        sasl.groups = groups;
+    }
+
+    pub fn groups(&self) -> Groups {
+        if self.has_groups.load(Ordering::Relaxed) { self.sasl.lock().groups.clone() } else { Groups::default() }
     }
 
     /// Returns the principal as `Type:name`, or an empty string before authentication.
@@ -159,6 +181,7 @@ impl Login {
         if *principal != identity.principal || *sasl.mechanism.get_or_insert(mechanism) != mechanism {
             return false;
         }
+        self.set_groups(&mut sasl, identity.groups.clone());
         sasl.used_delegation_token = matches!(identity.stored, Some(StoredCredential::Token(_)));
         sasl.revocation = identity.stored.clone().map(|credential| revocations.follow(credential));
         self.is_revocable.store(sasl.revocation.is_some(), Ordering::Relaxed);

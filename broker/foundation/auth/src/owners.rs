@@ -7,16 +7,18 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use bytestring::ByteString;
 use goatq_metadata::decide::owners::{DEAD_LETTER_OWNERS, MIRROR_OWNERS};
 use goatq_metadata::image::AclOperation::{self, AlterConfigs, Create, Read, Write};
 use goatq_metadata::image::MetadataImage;
-use goatq_metadata::image::ResourceType::{self, Cluster, Group, Topic};
+use goatq_metadata::image::ResourceType::{self, Group, Topic};
 use goatq_metadata::record::MirrorRecord;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::audit::{Actor, AuditLog};
-use super::authorizer::{Authorizer, CLUSTER, PrincipalContext};
+use super::authorizer::{Authorizer, PrincipalContext};
+use super::groups::Groups;
 
 /// A user, with the connection that it used. The metadata stores it as JSON.
 #[derive(Debug, Serialize, Deserialize)]
@@ -24,11 +26,15 @@ pub struct Owner {
     principal: String,
     peer: SocketAddr,
     listener: String,
+    /// The groups of its bearer token. Only their DENY rules count.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    groups: Vec<ByteString>,
 }
 
 impl Owner {
-    pub fn encode(Actor { principal, peer, listener }: Actor<'_>) -> String {
-        serde_json::json!(Self { principal: principal.to_owned(), peer, listener: listener.to_owned() }).to_string()
+    pub fn encode(Actor { principal, peer, listener }: Actor<'_>, groups: Vec<ByteString>) -> String {
+        serde_json::json!(Self { principal: principal.to_owned(), peer, listener: listener.to_owned(), groups })
+            .to_string()
     }
 
     fn find(image: &MetadataImage, subject: &str, key: &str) -> Result<Option<Self>, Denial> {
@@ -77,13 +83,19 @@ struct Verdicts {
 pub struct Owners {
     /// `None` allows everything.
     authorizer: Option<Arc<Authorizer>>,
-    audit: Arc<AuditLog>,
+    /// `None` for ACLs that are only supposed.
+    audit: Option<Arc<AuditLog>>,
     verdicts: Mutex<Verdicts>,
 }
 
 impl Owners {
     pub fn new(authorizer: Option<Arc<Authorizer>>, audit: Arc<AuditLog>) -> Self {
-        Self { authorizer, audit, verdicts: Mutex::default() }
+        Self { authorizer, audit: Some(audit), verdicts: Mutex::default() }
+    }
+
+    /// For a preview. It logs no denial.
+    pub fn supposing(authorizer: Authorizer) -> Self {
+        Self { authorizer: Some(Arc::new(authorizer)), audit: None, verdicts: Mutex::default() }
     }
 
     /// Checks that a mirror may create or write a topic. A mirror without an owner may.
@@ -158,28 +170,29 @@ impl Owners {
         operation: AclOperation,
         (kind, name): (ResourceType, &str),
     ) -> bool {
-        let Owner { principal, peer, listener } = owner;
-        let user = PrincipalContext { principal, address: peer.ip().to_canonical() };
+        let Owner { principal, peer, listener, groups } = owner;
+        let user =
+            &PrincipalContext { principal, groups: Groups::new(groups, true), address: peer.ip().to_canonical() };
         let is_allowed = acls.is_super_user(principal, listener)
-            || if kind == Topic { may(acls, user, operation, name) } else { acls.allows(user, operation, kind, name) };
-        if !is_allowed {
+            || if kind == Topic {
+                acls.allows_on_topic(user, operation, name)
+            } else {
+                acls.allows(user, operation, kind, name)
+            };
+        if !is_allowed && let Some(audit) = &self.audit {
             let actor = Actor { principal, peer: *peer, listener };
-            self.audit.denied(actor, format_args!("{operation:?}"), format_args!("{kind:?}:{name}"));
+            audit.denied(actor, format_args!("{operation:?}"), format_args!("{kind:?}:{name}"));
         }
         is_allowed
     }
-}
-
-fn may(acls: &Authorizer, user: PrincipalContext<'_>, operation: AclOperation, topic: &str) -> bool {
-    acls.allows(user, operation, Topic, topic) || operation == Create && acls.allows(user, Create, Cluster, CLUSTER)
 }
 
 /// Without a stored owner, any user who may configure the group can have set the route.
 fn check_possible_owners(acls: &Authorizer, route: DeadLetterRoute<'_>) -> Result<(), Denial> {
     let DeadLetterRoute { group, source, target, .. } = route;
     for (operation, topic) in route.rights() {
-        let lacks = |user: PrincipalContext<'_>| {
-            acls.allows(user, AlterConfigs, Group, group) && !may(acls, user, operation, topic)
+        let lacks = |user: &PrincipalContext<'_>| {
+            acls.allows(user, AlterConfigs, Group, group) && !acls.allows_on_topic(user, operation, topic)
         };
         if let Some(user) = acls.find_user(&[(Group, group), (Topic, source), (Topic, target)], lacks) {
             return Err(Denial(format!(
@@ -194,10 +207,10 @@ fn check_possible_owners(acls: &Authorizer, route: DeadLetterRoute<'_>) -> Resul
 /// A user who can make records fail, and can read their dead letters, can read the source that way.
 fn check_readers(acls: &Authorizer, route: DeadLetterRoute<'_>) -> Result<(), Denial> {
     let DeadLetterRoute { group, source, target, .. } = route;
-    let gains = |user: PrincipalContext<'_>| {
+    let gains = |user: &PrincipalContext<'_>| {
         let controls = [(Read, Group, group), (AlterConfigs, Group, group), (AlterConfigs, Topic, source)];
-        may(acls, user, Read, target)
-            && !may(acls, user, Read, source)
+        acls.allows_on_topic(user, Read, target)
+            && !acls.allows_on_topic(user, Read, source)
             && controls.into_iter().any(|(operation, kind, name)| acls.allows(user, operation, kind, name))
     };
     match acls.find_user(&[(Group, group), (Topic, source), (Topic, target)], gains) {

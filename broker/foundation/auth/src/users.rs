@@ -15,13 +15,14 @@ use goatq_metadata::decide::configs::{ConfigChange, ConfigOperation};
 use goatq_metadata::image::{ConfigKind, ConfigResource, MetadataImage};
 use goatq_security::sasl::SaslError;
 use goatq_security::sasl::gssapi::{Accepted, AcceptorExchange};
-use goatq_security::sasl::oauth::{InvalidToken, TokenValidator, parse_initial_response};
+use goatq_security::sasl::oauth::{InvalidToken, TokenValidator, ValidToken, parse_initial_response};
 use goatq_security::sasl::renewal::Wait;
 use parking_lot::Mutex;
 use rand::Rng;
 use rand::rngs::StdRng;
 
 use super::Secret;
+use super::groups::Groups;
 use super::mechanisms::{EnabledMechanism, SaslConfig, Verifier};
 use super::pairs::{SALT_BYTES, paired_salt};
 use super::revocations::{Revocations, StoredCredential};
@@ -69,9 +70,11 @@ impl Exchange {
 }
 
 /// An authenticated client.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Identity {
-    pub(crate) principal: String,
+    /// In the form `Type:name`.
+    pub principal: String,
+    pub groups: Groups,
     /// When the credential expires.
     pub expiry_ms: Option<i64>,
     /// What ends the session when it is deleted.
@@ -79,8 +82,12 @@ pub struct Identity {
 }
 
 impl Identity {
-    fn user(name: &str) -> Self {
-        Self { principal: format!("User:{name}"), expiry_ms: None, stored: None }
+    pub fn user(name: &str) -> Self {
+        Self { principal: format!("User:{name}"), groups: Groups::default(), expiry_ms: None, stored: None }
+    }
+
+    fn of_token(token: &ValidToken) -> Self {
+        Self { groups: Groups::of_token(&token.groups), expiry_ms: Some(token.expiry_ms), ..Self::user(&token.subject) }
     }
 }
 
@@ -179,7 +186,8 @@ impl Users {
         let principal = token.owner.to_string();
         let expiry_ms = Some(token.expiry_timestamp_ms);
         let stored = Some(StoredCredential::Token(token.token_id.to_string()));
-        Ok(SaslStep::Complete(response.into(), Identity { principal, expiry_ms, stored }))
+        let groups = Groups::new(&token.groups, true);
+        Ok(SaslStep::Complete(response.into(), Identity { principal, groups, expiry_ms, stored }))
     }
 
     /// Whether the user has this password for one of the HTTP port's mechanisms.
@@ -193,19 +201,25 @@ impl Users {
         self.config.http.iter().any(in_config) || self.config.http_hashes.iter().copied().any(in_metadata)
     }
 
-    /// Returns the subject of a bearer token that is valid for the HTTP port. Otherwise, with `may_fetch`, returns the
+    /// Returns the client of a bearer token that is valid for the HTTP port. Otherwise, with `may_fetch`, returns the
     /// fetches that could bring its key.
-    pub fn bearer_subject(&self, token: &str, now_ms: i64, may_fetch: bool) -> Result<String, Vec<Wait>> {
+    pub fn bearer_identity(&self, token: &str, now_ms: i64, may_fetch: bool) -> Result<Identity, Vec<Wait>> {
         let mut lacking = Vec::new();
         for enabled in &self.config.http {
             let Verifier::Bearer(validator) = &enabled.verifier else { continue };
             match validator.validate_with_held_keys(token, now_ms) {
-                Ok(token) => return Ok(token.subject),
+                Ok(token) => return Ok(Identity::of_token(&token)),
                 Err(InvalidToken::UnknownKey(id)) if may_fetch => lacking.push((validator, id)),
                 Err(_) => {}
             }
         }
         Err(lacking.into_iter().map(|(validator, id)| validator.look_for_key(id, now_ms)).collect())
+    }
+
+    /// Whether a listener takes groups from bearer tokens.
+    pub fn reads_groups(&self) -> bool {
+        let mut enabled = self.config.listeners.values().flatten().chain(&self.config.http);
+        enabled.any(|enabled| matches!(&enabled.verifier, Verifier::Bearer(validator) if validator.reads_groups()))
     }
 
     /// Builds the config changes that create a bootstrap user. One password for both mechanisms becomes a pair.
@@ -276,8 +290,7 @@ fn bearer(exchange: &mut Exchange, validator: &TokenValidator, message: &[u8], n
     }
     match validated {
         Ok(token) if authzid.is_empty() || authzid == token.subject => {
-            let identity = Identity { expiry_ms: Some(token.expiry_ms), ..Identity::user(&token.subject) };
-            Ok(SaslStep::Complete(Bytes::new(), identity))
+            Ok(SaslStep::Complete(Bytes::new(), Identity::of_token(&token)))
         }
         Ok(_) => Err(AuthenticationError::AuthorizationId),
         Err(reason) => {

@@ -16,6 +16,9 @@ pub struct ForwardRequest {
     pub listener: ByteString,
     /// The user's request, without its length prefix.
     pub frame: Bytes,
+    /// The groups of the user's bearer token, as `Group:NAME`.
+    #[field(tag = 0)]
+    pub groups: Vec<ByteString>,
 }
 
 #[derive(Debug, Clone, PartialEq, Message)]

@@ -18,6 +18,12 @@ pub struct ForwardedCall {
     pub method: ByteString,
     pub target: ByteString,
     pub body: Bytes,
+    /// The groups of the user's bearer token, as `Group:NAME`.
+    #[field(tag = 0)]
+    pub groups: Vec<ByteString>,
+    /// Whether only their DENY rules count.
+    #[field(tag = 1)]
+    pub groups_only_deny: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Message)]

@@ -156,11 +156,14 @@ impl StartupContext {
             metrics.collect_from(BrokerState(health.clone()));
         }
         let users = sasl::load_users(&config, options.offload, options.seed).await?;
+        let reads_groups = users.reads_groups();
         let sasl = SaslServer::new(users, clock.clone(), metrics.clone(), audit.clone(), options.offload);
         let reloads = Reloads::new(config.clone(), options.offload, health.clone(), cancel.clone());
         let keys = keys::load(options, &config, &reloads).await?;
-        let authorizer =
-            |access| Arc::new(Authorizer::new(access).with_listener_super_users(config.listener_super_users()));
+        let authorizer = |access| {
+            let super_users = config.listener_super_users();
+            Arc::new(Authorizer::new(access).with_listener_super_users(super_users).with_groups(reads_groups))
+        };
         let tracker = TaskTracker::new();
         let limits = super::resources::follow_config(config.clone(), metrics.resources.clone());
         tracker.spawn(cancel.clone().run_until_cancelled_owned(limits));

@@ -15,7 +15,7 @@ const MAX_LOGIN_BYTES: usize = 64 << 10;
 
 pub(super) async fn handle(visitor: &Visitor<'_>, request: &Parts, body: Body) -> Result<Response> {
     let (principal, cookie) = match request.method {
-        Method::GET => (visitor.identify().await.ok(), None),
+        Method::GET => (visitor.identify().await.ok().map(|user| user.principal), None),
         Method::POST => {
             let credentials = serde_json::from_slice(&read_body(body, MAX_LOGIN_BYTES).await?);
             let credentials = credentials.map_err(|_| invalid("send a username and a password, or a token"))?;

@@ -11,8 +11,7 @@ use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use goatq_admin::ErrorKind;
 use goatq_api::forward::may_describe_cluster;
 use goatq_auth::audit::Actor;
-use goatq_auth::login::Login;
-use goatq_auth::users;
+use goatq_auth::users::{self, Identity};
 use goatq_config::http::{HTTP_LISTENER, HttpConfig, NEEDS_TLS};
 use goatq_metadata::image::{MetadataImage, SecurityProtocol};
 use goatq_node::Node;
@@ -140,45 +139,44 @@ impl Visitor<'_> {
         (!is_open).then(|| vec![LoginMethod::Password])
     }
 
-    /// Returns the principal.
-    pub(in crate::server) async fn identify(&self) -> Result<String> {
+    pub(in crate::server) async fn identify(&self) -> Result<Identity> {
         let methods = self.methods();
         let certified = self.peer.certified_user();
         if self.logins.config.requires_certificate && certified.is_none() {
             return Err(unauthenticated("a client certificate is required"));
         }
         if methods.is_none_or(|methods| methods == [LoginMethod::Certificate]) {
-            return Ok(certified.map_or_else(|| Login::ANONYMOUS.to_owned(), |user| self.on_certificate(user)));
+            return Ok(certified.map_or_else(|| Identity::user("ANONYMOUS"), |user| self.on_certificate(user)));
         }
-        if let Some(principal) = self.cookie_key().and_then(|key| self.resume(&key)) {
-            return Ok(principal);
+        if let Some(user) = self.cookie_key().and_then(|key| self.resume(&key)) {
+            return Ok(user);
         }
         let value = self.headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok()).unwrap_or_default();
         let credentials = Credentials::from_header(value)
             .ok_or_else(|| unauthenticated("log in, or send Basic or Bearer credentials"))?;
         let key = self.logins.hash("header", &format!("{} {value}", self.peer.address.ip()));
         match self.resume(&key) {
-            Some(principal) => Ok(principal),
+            Some(user) => Ok(user),
             None => self.verify(&credentials, key, HEADER_LIFETIME).await,
         }
     }
 
     /// Requires a login and Describe on the cluster.
     pub(super) async fn authorize_scrape(&self) -> Result<()> {
-        let principal = self.identify().await?;
+        let user = self.identify().await?;
         let listener = &self.logins.config.login_listener.name;
         if self.methods().is_none() && self.peer.certified_user().is_none() {
             return Err(unauthenticated("no listener authenticates clients, so nobody can log in"));
         }
-        let is_allowed = may_describe_cluster(self.node.clone(), &principal, self.peer.address, listener);
+        let is_allowed = may_describe_cluster(self.node.clone(), user, self.peer.address, listener);
         is_allowed.then_some(()).ok_or_else(|| ErrorCode::ClusterAuthorizationFailed.into())
     }
 
     /// Starts a session. Returns the principal and the `Set-Cookie` value.
     pub(in crate::server) async fn log_in(&self, credentials: &Credentials) -> Result<(String, String)> {
         let secret = URL_SAFE_NO_PAD.encode(self.logins.rng.lock().random::<[u8; 32]>());
-        let principal = self.verify(credentials, self.logins.hash("cookie", &secret), COOKIE_LIFETIME).await?;
-        Ok((principal, self.cookie(&secret)))
+        let user = self.verify(credentials, self.logins.hash("cookie", &secret), COOKIE_LIFETIME).await?;
+        Ok((user.principal, self.cookie(&secret)))
     }
 
     /// Ends the session. Returns the `Set-Cookie` value.
@@ -190,17 +188,17 @@ impl Visitor<'_> {
     }
 
     /// Checks the credentials, audits the result and remembers a success under `key`.
-    async fn verify(&self, credentials: &Credentials, key: Key, mut lifetime: Duration) -> Result<String> {
+    async fn verify(&self, credentials: &Credentials, key: Key, mut lifetime: Duration) -> Result<Identity> {
         if self.logins.refuses_secrets {
             return Err(unauthenticated(NEEDS_TLS));
         }
         let node = &self.node;
         let methods = self.methods().unwrap_or_default();
         let image = self.node.image();
-        let (mechanism, claimed, principal) = match credentials {
+        let (mechanism, claimed, user) = match credentials {
             Credentials::Password { username, password } if methods.contains(&LoginMethod::Password) => {
-                let principal = node.sasl.verify_password(username, password, image.clone()).await;
-                ("password", format!("User:{username}"), principal)
+                let user = node.sasl.verify_password(username, password, image.clone()).await;
+                ("password", format!("User:{username}"), user)
             }
             Credentials::Token { token } if methods.contains(&LoginMethod::Token) => {
                 lifetime = lifetime.min(token_lifetime(token, node.clock.wall_ms()).unwrap_or_default());
@@ -208,36 +206,35 @@ impl Visitor<'_> {
             }
             _ => return Err(unauthenticated("this node does not accept that kind of credentials")),
         };
-        let Some(principal) = principal else {
+        let Some(user) = user else {
             node.audit.login_failed(self.actor(&claimed), mechanism, "invalid credentials");
             return Err(unauthenticated("login failed: the credentials are wrong or have expired"));
         };
-        self.remember(key, &principal, mechanism, lifetime, &image);
-        Ok(principal)
+        self.remember(key, &user, mechanism, lifetime, &image);
+        Ok(user)
     }
 
-    /// Returns the principal of a certificate, and audits the login unless that happened recently.
-    fn on_certificate(&self, user: &str) -> String {
-        let principal = format!("User:{user}");
-        let key = self.logins.hash("certificate", &format!("{} {user}", self.peer.address.ip()));
+    /// Returns the user of a certificate, and audits the login unless that happened recently.
+    fn on_certificate(&self, name: &str) -> Identity {
+        let user = Identity::user(name);
+        let key = self.logins.hash("certificate", &format!("{} {name}", self.peer.address.ip()));
         if self.resume(&key).is_none() {
-            self.remember(key, &principal, "certificate", HEADER_LIFETIME, &self.node.image());
+            self.remember(key, &user, "certificate", HEADER_LIFETIME, &self.node.image());
         }
-        principal
+        user
     }
 
-    fn remember(&self, key: Key, principal: &str, mechanism: &str, lifetime: Duration, image: &MetadataImage) {
-        self.node.audit.login(self.actor(principal), mechanism);
+    fn remember(&self, key: Key, user: &Identity, mechanism: &str, lifetime: Duration, image: &MetadataImage) {
+        self.node.audit.login(self.actor(&user.principal), mechanism);
         let now = self.node.clock.monotonic();
-        let credentials = self.logins.fingerprint(image, principal);
-        let session = Session { principal: principal.to_owned(), expires_at: now + lifetime, credentials };
+        let credentials = self.logins.fingerprint(image, &user.principal);
+        let session = Session { user: user.clone(), expires_at: now + lifetime, credentials };
         self.logins.sessions.lock().insert(key, session, now);
     }
 
-    fn resume(&self, key: &Key) -> Option<String> {
-        let Session { principal, credentials, .. } =
-            self.logins.sessions.lock().get(key, self.node.clock.monotonic())?;
-        (credentials == self.logins.fingerprint(&self.node.image(), &principal)).then_some(principal)
+    fn resume(&self, key: &Key) -> Option<Identity> {
+        let Session { user, credentials, .. } = self.logins.sessions.lock().get(key, self.node.clock.monotonic())?;
+        (credentials == self.logins.fingerprint(&self.node.image(), &user.principal)).then_some(user)
     }
 
     fn actor<'a>(&self, principal: &'a str) -> Actor<'a> {

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use goatq_auth::users::Identity;
+
 const MAX_SESSIONS: usize = 4096;
 /// Keeps one user from evicting the sessions of others.
 const MAX_SESSIONS_PER_PRINCIPAL: usize = 64;
@@ -12,7 +14,7 @@ pub(super) type Key = Vec<u8>;
 
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Session {
-    pub(super) principal: String,
+    pub(super) user: Identity,
     pub(super) expires_at: Duration,
     /// A keyed hash of the user's SCRAM credentials at login.
     pub(super) credentials: Key,
@@ -29,7 +31,7 @@ impl Sessions {
     /// Adds a session. At a limit, it replaces the session that would expire first.
     pub(super) fn insert(&mut self, key: Key, session: Session, now: Duration) {
         self.0.retain(|_, other| now < other.expires_at);
-        self.make_room(MAX_SESSIONS_PER_PRINCIPAL, |other| other.principal == session.principal);
+        self.make_room(MAX_SESSIONS_PER_PRINCIPAL, |other| other.user.principal == session.user.principal);
         self.make_room(MAX_SESSIONS, |_| true);
         self.0.insert(key, session);
     }
@@ -56,8 +58,8 @@ mod tests {
     fn sessions_expire_and_a_user_evicts_only_their_own() {
         let (mut sessions, seconds) = (Sessions::default(), Duration::from_secs);
         for id in 1..=200u8 {
-            let principal = if id == 1 { "User:quiet" } else { "User:busy" }.to_owned();
-            let session = Session { principal, expires_at: seconds(id.into()), credentials: Vec::new() };
+            let user = Identity::user(if id == 1 { "quiet" } else { "busy" });
+            let session = Session { user, expires_at: seconds(id.into()), credentials: Vec::new() };
             sessions.insert(vec![id], session, Duration::ZERO);
         }
         assert_eq!(sessions.0.len(), 1 + MAX_SESSIONS_PER_PRINCIPAL);

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
+use goatq_metadata::format::Gate;
 use goatq_metadata::image;
 use goatq_protocol::message::create_acls::AclCreation;
 use goatq_protocol::message::delete_acls::DeleteAclsFilter;
@@ -50,7 +51,9 @@ macro_rules! acl_enum {
     };
 }
 
-acl_enum! { ResourceType { Topic = 2, Group = 3, Cluster = 4, TransactionalId = 5, DelegationToken = 6, User = 7 } }
+acl_enum! {
+    ResourceType { Topic = 2, Group = 3, Cluster = 4, TransactionalId = 5, DelegationToken = 6, User = 7, Role = 100 }
+}
 acl_enum! { PatternType { Literal = 3, Prefixed = 4 } }
 acl_enum! { Permission { Deny = 2, Allow = 3 } }
 acl_enum! {
@@ -176,6 +179,14 @@ impl Admin {
             Ok(acls)
         })
         .await
+    }
+
+    /// Lists the memberships of roles, sorted by member. Kafka and a cluster below their format level have none.
+    pub async fn memberships(&self) -> Result<Vec<Acl>> {
+        if !self.is_goatq().await? || self.format_levels().await?.0 < Gate::Roles.level() {
+            return Ok(Vec::new());
+        }
+        self.acls(&AclFilter { resource_type: Some(ResourceType::Role), ..AclFilter::default() }).await
     }
 
     /// Creates the ACLs that do not exist yet.

@@ -116,7 +116,7 @@ impl Selection {
             ResourceType::Group => (&[], &[Read]),
             ResourceType::TransactionalId => (&[Write, Describe], &[]),
             ResourceType::Cluster => (&[IdempotentWrite], &[]),
-            ResourceType::DelegationToken | ResourceType::User => (&[], &[]),
+            ResourceType::DelegationToken | ResourceType::User | ResourceType::Role => (&[], &[]),
         };
         let roles = producer.iter().filter(|_| self.producer).chain(consumer.iter().filter(|_| self.consumer));
         roles.chain(&self.operation).copied().collect()

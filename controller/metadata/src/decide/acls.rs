@@ -33,7 +33,7 @@ pub struct DeleteAcls {
 #[error("A request may change at most {MAX_CONFIGS_PER_REQUEST} ACLs.")]
 pub struct TooManyAcls;
 
-/// Selects ACLs. A `None` field matches any value.
+/// Selects ACLs. A `None` field matches any value, except that only the type `Role` selects memberships.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AclFilter {
     /// The resource type.
@@ -86,7 +86,7 @@ impl AclFilter {
             (NamePattern::Only(pattern), _) if pattern != acl.pattern_type => false,
             (_, name) => field_matches(name, &acl.resource_name),
         };
-        name && field_matches(&self.resource_type, &acl.resource_type)
+        name && self.resource_type.map_or(!acl.is_membership(), |kind| kind == acl.resource_type)
             && field_matches(&self.principal, &acl.principal)
             && field_matches(&self.host, &acl.host)
             && field_matches(&self.operation, &acl.operation)
@@ -148,6 +148,27 @@ impl Command for DeleteAcls {
             return Decision::unchanged(Err(TooManyAcls));
         }
         Decision { records: deleted.into_iter().map(|acl| acl_record(acl, true)).collect(), response: Ok(found) }
+    }
+}
+
+/// Ends the memberships of a deleted user. It stays in the roles that have a DENY, because another mechanism may still
+/// log in the same principal.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct EndMemberships {
+    /// The user, as `User:NAME`.
+    pub member: String,
+}
+
+impl Command for EndMemberships {
+    /// The memberships that have ended.
+    type Response = Vec<Acl>;
+
+    fn decide(self, cx: &mut Context<'_>) -> Decision<Vec<Acl>> {
+        let acls = &cx.image.acls;
+        let denying: BTreeSet<&str> = acls.iter().filter(|acl| !acl.allows).filter_map(Acl::role).collect();
+        let ends = |acl: &&Acl| acl.principal == self.member && !denying.contains(&*acl.resource_name);
+        let ended: Vec<Acl> = acls.memberships().filter(ends).cloned().collect();
+        Decision { records: ended.iter().map(|acl| acl_record(acl, true)).collect(), response: ended }
     }
 }
 

@@ -1,4 +1,7 @@
 //! ACLs in the metadata image (KIP-11, KIP-290).
+//!
+//! A role's membership is stored as an ACL on the role. It therefore has the rights, the bounds and the owners of ACLs,
+//! and all that copies ACLs copies it.
 
 use std::fmt;
 
@@ -6,6 +9,11 @@ use bytestring::ByteString;
 use serde::{Deserialize, Serialize};
 
 use super::ordered::OrderedMap;
+
+/// Starts the principal that stands for the members of a role.
+pub const ROLE_PREFIX: &str = "Role:";
+/// Starts the principal that stands for the clients whose bearer token names a group.
+pub const GROUP_PREFIX: &str = "Group:";
 
 /// Defines an enum with Kafka's numeric ids.
 macro_rules! numbered {
@@ -45,6 +53,8 @@ numbered! {
         6 DelegationToken,
         /// A user, by principal.
         7 User,
+        /// A role, for its [memberships](Acl::membership). Kafka lacks this type.
+        100 Role,
     }
 }
 
@@ -111,9 +121,37 @@ pub struct Acl {
     pub allows: bool,
 }
 
+impl Acl {
+    /// Returns the entry that makes a user or a group a member of a role.
+    pub fn membership(role: &str, member: &str) -> Self {
+        Self {
+            resource_type: ResourceType::Role,
+            resource_name: role.into(),
+            pattern_type: PatternType::Literal,
+            principal: member.into(),
+            host: ByteString::from_static("*"),
+            operation: AclOperation::All,
+            allows: true,
+        }
+    }
+
+    /// Whether this makes its principal a member of the role that is its resource.
+    pub fn is_membership(&self) -> bool {
+        self.resource_type == ResourceType::Role
+    }
+
+    /// Returns the role that the principal names.
+    pub fn role(&self) -> Option<&str> {
+        self.principal.strip_prefix(ROLE_PREFIX)
+    }
+}
+
 impl fmt::Display for Acl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Acl { resource_type, resource_name, pattern_type, principal, host, operation, allows } = self;
+        if self.is_membership() {
+            return write!(f, "{principal} is a member of role {resource_name}");
+        }
         let verb = if *allows { "may" } else { "may not" };
         write!(f, "{principal} from {host} {verb} {operation:?} {resource_type:?} {resource_name} ({pattern_type:?})")
     }
@@ -126,9 +164,20 @@ pub struct AclsImage {
 }
 
 impl AclsImage {
-    /// Iterates over the ACLs in sort order.
+    /// Iterates over the ACLs and memberships in sort order.
     pub fn iter(&self) -> impl Iterator<Item = &Acl> + '_ {
         self.acls.keys()
+    }
+
+    /// Iterates over the memberships, sorted by role.
+    pub fn memberships(&self) -> impl Iterator<Item = &Acl> + '_ {
+        self.acls.equal_range(|acl| acl.resource_type.cmp(&ResourceType::Role)).map(|(acl, ())| acl)
+    }
+
+    /// Iterates over the members of a role.
+    pub fn members<'a>(&'a self, role: &'a str) -> impl Iterator<Item = &'a ByteString> {
+        let locate = move |acl: &Acl| (acl.resource_type, &*acl.resource_name).cmp(&(ResourceType::Role, role));
+        self.acls.equal_range(locate).map(|(acl, ())| &acl.principal)
     }
 
     /// Whether this exact ACL exists.
@@ -161,11 +210,11 @@ impl AclsImage {
         &self.acls
     }
 
-    pub(crate) fn add(&mut self, acl: Acl) {
+    pub fn add(&mut self, acl: Acl) {
         self.acls.insert(acl, ());
     }
 
-    pub(crate) fn remove(&mut self, acl: &Acl) {
+    pub fn remove(&mut self, acl: &Acl) {
         self.acls.remove(acl);
     }
 }

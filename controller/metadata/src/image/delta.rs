@@ -35,7 +35,7 @@ pub struct MetadataDelta {
     /// Resources whose configuration changed.
     pub configs: Vec<ConfigResource>,
     /// Whether some feature level changed.
-    pub(crate) features: bool,
+    pub features: bool,
     /// Whether any ACL was created or deleted.
     pub acls: bool,
 }

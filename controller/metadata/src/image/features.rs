@@ -24,7 +24,7 @@ impl FeaturesImage {
     }
 
     /// Returns whether the cluster's format level allows something.
-    pub(crate) fn allows(&self, gate: Gate) -> bool {
+    pub fn allows(&self, gate: Gate) -> bool {
         self.format_level() >= gate.level()
     }
 

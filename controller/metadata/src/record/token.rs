@@ -24,6 +24,10 @@ pub struct DelegationTokenRecord {
     pub expiry_timestamp_ms: i64,
     /// The limit for renewals.
     pub max_timestamp_ms: i64,
+    /// The groups of the requester's bearer token. Their DENY rules bind this token too.
+    #[field(tag = 0)]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub groups: Vec<ByteString>,
 }
 
 impl DelegationTokenRecord {

@@ -138,7 +138,7 @@ pub(super) async fn import(
     }
     for acls in settings.acls.chunks(PER_REQUEST) {
         cx.node.submit(CreateAcls { acls: acls.to_vec() }).await?.map_err(MirrorError::invalid)?;
-        acls.iter().for_each(|acl| cx.log_acl_change("created ACL", acl));
+        acls.iter().for_each(|acl| cx.log_acl_change(acl, true));
     }
     for (id, stored) in &settings.access_keys {
         let key = AccessKey::import(id, stored, cx.node.config.keyring()).map_err(MirrorError::invalid)?;

@@ -5,13 +5,15 @@
 
 use std::sync::Arc;
 
+use bytestring::ByteString;
+use goatq_metadata::format::Gate;
 use goatq_metadata::image::{AclOperation, ResourceType};
 use goatq_protocol::ErrorCode;
 
 use super::submit::WireError;
 use crate::RequestContext;
+use goatq_auth::authorizer::Authorizer;
 pub(crate) use goatq_auth::authorizer::CLUSTER;
-use goatq_auth::authorizer::{Authorizer, PrincipalContext};
 
 impl RequestContext {
     /// Returns the authorizer, or `None` if the client may do everything.
@@ -20,19 +22,15 @@ impl RequestContext {
         self.node.access.as_ref().filter(|access| !access.is_super_user(actor.principal, actor.listener))
     }
 
-    pub(crate) fn principal_context(&self) -> PrincipalContext<'_> {
-        let connection = &self.connection;
-        PrincipalContext { principal: connection.login.principal(), address: connection.peer.ip().to_canonical() }
-    }
-
     /// Returns whether the client is authorized for `operation` on the resource.
     pub(crate) fn is_authorized(&self, operation: AclOperation, kind: ResourceType, name: &str) -> bool {
-        self.authorizer().is_none_or(|access| access.allows(self.principal_context(), operation, kind, name))
+        self.authorizer()
+            .is_none_or(|access| access.allows(&self.connection.principal_context(), operation, kind, name))
     }
 
     /// Returns whether the client is authorized for `operation` on at least one resource of this type.
     pub(crate) fn is_authorized_for_any(&self, operation: AclOperation, kind: ResourceType) -> bool {
-        self.authorizer().is_none_or(|access| access.allows_any(self.principal_context(), operation, kind))
+        self.authorizer().is_none_or(|access| access.allows_any(&self.connection.principal_context(), operation, kind))
     }
 
     /// Returns whether the client is authorized for `operation` on the cluster.
@@ -94,6 +92,35 @@ impl RequestContext {
     pub(crate) fn require_on_group(&self, operation: AclOperation, id: &str, action: &str) -> Result<(), WireError> {
         let message = || format!("{action} needs {operation:?} on group {id:.249}.").into();
         self.check_group(operation, id).map_err(|code| (code, message()))
+    }
+
+    /// Returns the groups to store with what outlasts the client's session.
+    pub(crate) fn groups_to_store(&self) -> Vec<ByteString> {
+        if !self.node.image().features.allows(Gate::Roles) {
+            return Vec::new();
+        }
+        self.connection.login.groups().principals().to_vec()
+    }
+
+    /// Checks that a right does not end with the client's bearer token, because the broker will use it later.
+    ///
+    /// # Errors
+    /// The client has the right only through one of its groups.
+    pub(crate) fn require_lasting(&self, operation: AclOperation, topic: &str, action: &str) -> Result<(), WireError> {
+        let Some(access) = self.authorizer() else { return Ok(()) };
+        let mut client = self.connection.principal_context();
+        let has_now = access.allows_on_topic(&client, operation, topic);
+        client.groups = client.groups.lasting();
+        if !has_now || access.allows_on_topic(&client, operation, topic) {
+            return Ok(());
+        }
+        let principal = client.principal;
+        let message = format!(
+            "{action} goes on after your token has expired, but {principal} has {operation:?} on topic {topic:.249} only \
+             through a group of that token. Do this as a service account, or have {principal} itself added to a role \
+             with that right."
+        );
+        Err((ErrorCode::PolicyViolation, message.into()))
     }
 
     /// Authorizes `operation` on a group.

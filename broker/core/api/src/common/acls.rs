@@ -1,10 +1,14 @@
 //! Wire representation of ACLs, shared by CreateAcls, DeleteAcls and DescribeAcls.
+//!
+//! Unlike in Kafka, these APIs have the resource type 100, for the memberships of roles. A filter for any type leaves
+//! those out, because Kafka's tools do not know it.
 
 use bytestring::ByteString;
-use goatq_auth::authorizer::Hosts;
+use goatq_auth::authorizer::{Hosts, WILDCARD_PRINCIPAL};
 use goatq_controller::service::calls::LeaderRequest;
 use goatq_metadata::decide::acls::{AclFilter, NamePattern, TooManyAcls};
-use goatq_metadata::image::{Acl, AclOperation, PatternType, ResourceType};
+use goatq_metadata::format::Gate;
+use goatq_metadata::image::{Acl, AclOperation, GROUP_PREFIX, PatternType, ResourceType};
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::create_acls::AclCreation;
 
@@ -18,6 +22,8 @@ const ANY: i8 = 1;
 const MATCH: i8 = 2;
 const DENY: i8 = 2;
 const ALLOW: i8 = 3;
+/// The longest name of a role, as of a topic.
+const MAX_ROLE_BYTES: usize = 249;
 
 /// Returns Kafka's permission type code for an ACL.
 pub(crate) fn permission(acl: &Acl) -> i8 {
@@ -95,7 +101,7 @@ fn allows(permission: i8) -> Option<bool> {
 }
 
 /// Validates an ACL creation entry and converts it to an ACL.
-pub(crate) fn parse_acl(new: &AclCreation) -> Result<Acl, WireError> {
+pub(crate) fn parse_acl(cx: &RequestContext, new: &AclCreation) -> Result<Acl, WireError> {
     let Some(resource_type) = ResourceType::from_id(new.resource_type) else { return invalid("Invalid resourceType") };
     let Some(pattern_type) = PatternType::from_id(new.resource_pattern_type) else {
         return invalid("Invalid patternType");
@@ -120,5 +126,26 @@ pub(crate) fn parse_acl(new: &AclCreation) -> Result<Acl, WireError> {
     let resource_name = new.resource_name.clone();
     let principal = new.principal.clone();
     let host = new.host.clone();
-    Ok(Acl { resource_type, resource_name, pattern_type, principal, host, operation, allows })
+    let acl = Acl { resource_type, resource_name, pattern_type, principal, host, operation, allows };
+    if acl.is_membership() {
+        check_membership(cx, &acl)?;
+    }
+    Ok(acl)
+}
+
+fn check_membership(cx: &RequestContext, acl: &Acl) -> Result<(), WireError> {
+    let Acl { resource_name: role, principal: member, .. } = acl;
+    if !cx.node.image().features.allows(Gate::Roles) {
+        return invalid(format!("Roles need format level {}. Run `goatq cluster upgrade`.", Gate::Roles.level()));
+    }
+    if *acl != Acl::membership(role, member) {
+        return invalid("A membership is a literal ACL that allows All from the host *.");
+    }
+    if role.len() > MAX_ROLE_BYTES {
+        return invalid(format!("The name of a role has at most {MAX_ROLE_BYTES} bytes."));
+    }
+    if member == WILDCARD_PRINCIPAL || !(member.starts_with("User:") || member.starts_with(GROUP_PREFIX)) {
+        return invalid("A member of a role is one User:NAME or one Group:NAME.");
+    }
+    Ok(())
 }

@@ -37,9 +37,14 @@ impl RequestContext {
         }
     }
 
-    /// Logs a created or deleted ACL.
-    pub(crate) fn log_acl_change(&self, action: &'static str, acl: &Acl) {
+    /// Logs a created or deleted ACL or membership.
+    pub(crate) fn log_acl_change(&self, acl: &Acl, is_new: bool) {
         let Acl { resource_type, resource_name, pattern_type, principal, host, operation, allows } = acl;
+        if acl.is_membership() {
+            let action = if is_new { "added member" } else { "removed member" };
+            return self.log_change(action, format_args!("Role:{resource_name}"), principal);
+        }
+        let action = if is_new { "created ACL" } else { "deleted ACL" };
         let permission = if *allows { "Allow" } else { "Deny" };
         let resource = format_args!("{resource_type:?}:{pattern_type:?}:{resource_name}");
         self.log_change(action, resource, format_args!("{permission} {operation:?} for {principal} from {host}"));

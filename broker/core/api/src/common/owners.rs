@@ -17,7 +17,7 @@ impl RequestContext {
     /// Returns the client as an owner. Without an authorizer the principal means nothing, and would lack all rights
     /// once there is one.
     pub(crate) fn as_owner(&self) -> Option<String> {
-        self.node.access.as_ref().map(|_| Owner::encode(self.connection.actor()))
+        self.node.access.as_ref().map(|_| Owner::encode(self.connection.actor(), self.groups_to_store()))
     }
 }
 
@@ -108,6 +108,10 @@ impl Claims {
         let topic = topic.map(str::trim).filter(|topic| !topic.is_empty());
         if let Some(topic) = topic {
             cx.require_on_topic(AclOperation::Write, topic, "Sending dead letters")?;
+            cx.require_lasting(AclOperation::Write, topic, "Sending dead letters")?;
+            for source in &after.topics {
+                cx.require_lasting(AclOperation::Read, source, "Sending dead letters")?;
+            }
         }
         dead_letter_name::check(cx, &resource.name, &before, &after)?;
         if copies || topic.is_some() {

@@ -33,6 +33,7 @@ pub(super) async fn check(cx: &RequestContext, call: &MirrorCall) -> Result<(), 
             let survey = cx.node.mirrors.create(trial, cx.connection.actor().principal, cx).await?;
             for topic in survey.topics.keys() {
                 [Create, Write].into_iter().try_for_each(|right| cx.require_on_topic(right, topic, "A mirror"))?;
+                [Create, Write].into_iter().try_for_each(|right| cx.require_lasting(right, topic, "A mirror"))?;
             }
             survey.groups.iter().try_for_each(|group| cx.require_on_group(Read, group, "A mirror"))?;
             check_topics(cx, &command.mirror.name, None, (Write, "A mirror"))
@@ -69,6 +70,9 @@ pub(super) fn check_reversal(cx: &RequestContext, plan: &Reversal) -> Result<(),
     }
     for topic in &plan.copied {
         [Create, Write].into_iter().try_for_each(|right| cx.require_on_topic(right, topic, ACTION))?;
+    }
+    for topic in plan.kept.iter().chain(&plan.copied) {
+        cx.require_lasting(Write, topic, "A mirror")?;
     }
     for group in &plan.groups {
         [Read, Delete].into_iter().try_for_each(|right| cx.require_on_group(right, group, ACTION))?;

@@ -61,8 +61,7 @@ pub(super) async fn validate(
         return Err(AppendError::NotLeader.into());
     }
     let batch = single_batch(records.cloned(), cx.api_version).map_err(refused)?;
-    match Box::pin(cx.node.schemas.validate(cx.connection.actor().into(), cx.holder(), partition, validation, batch))
-        .await
+    match Box::pin(cx.node.schemas.validate((&*cx.connection).into(), cx.holder(), partition, validation, batch)).await
     {
         Err(ValidationError::Refused(refusal)) => Err(refused(refusal)),
         other => Ok(other?),

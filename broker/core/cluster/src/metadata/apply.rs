@@ -254,7 +254,7 @@ impl Parts {
             self.quotas.update(image);
         }
         if let Some(authorizer) = self.authorizer.as_ref().filter(|_| steps.acls) {
-            authorizer.update(&image.acls);
+            authorizer.update(image);
         }
         if steps.broker_config {
             self.configure_broker(image);

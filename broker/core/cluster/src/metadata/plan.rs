@@ -45,7 +45,7 @@ pub(crate) struct Plan {
 /// Computes the steps that take node `node_id` from `before` to `after`.
 pub(crate) fn plan(before: &MetadataImage, after: &MetadataImage, node_id: i32) -> Plan {
     let delta = MetadataDelta::between(before, after);
-    let mut plan = Plan { acls: delta.acls, ..Plan::default() };
+    let mut plan = Plan { acls: delta.acls || delta.features, ..Plan::default() };
     plan.broker_config = SETTINGS.iter().any(|setting| setting.stored(before) != setting.stored(after));
     plan.manifests = before.topics.remote_logs().changed(after.topics.remote_logs());
     for change in &delta.topics {

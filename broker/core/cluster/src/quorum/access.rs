@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use goatq_auth::audit::AuditLog;
-use goatq_auth::authorizer::{Authorizer, PrincipalContext};
+use goatq_auth::authorizer::Authorizer;
 use goatq_metadata::image::{AclOperation, ResourceType};
 use goatq_net::ConnectionInfo;
 use goatq_net::sasl::SaslServer;
@@ -24,7 +24,7 @@ impl PeerAccess {
     pub(super) fn authorize(&self, connection: &ConnectionInfo, has_acls: bool) -> Result<(), String> {
         let Some(authorizer) = &self.authorizer else { return Ok(()) };
         let principal = connection.login.principal();
-        let peer = PrincipalContext { principal, address: connection.peer.ip().to_canonical() };
+        let peer = &connection.principal_context();
         if self.open_listeners.contains(&connection.listener)
             || authorizer.is_super_user(principal, &connection.listener)
             || (has_acls

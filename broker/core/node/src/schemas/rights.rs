@@ -4,8 +4,10 @@ use std::net::SocketAddr;
 
 use goatq_auth::audit::Actor;
 use goatq_auth::authorizer::{CLUSTER, PrincipalContext};
+use goatq_auth::groups::Groups;
 use goatq_config::schemas::SUBJECT_ACL_PREFIX;
 use goatq_metadata::image::{AclOperation, ResourceType};
+use goatq_net::ConnectionInfo;
 use goatq_registry::{Access, Change, Context, Operation, Outcome, Request, Response};
 use goatq_runtime::resources::Holder;
 
@@ -17,13 +19,15 @@ use super::serve::STORE_ERROR;
 #[derive(Debug, Clone)]
 pub struct Caller {
     pub principal: String,
+    pub groups: Groups,
     pub peer: SocketAddr,
     pub listener: String,
 }
 
-impl From<Actor<'_>> for Caller {
-    fn from(Actor { principal, peer, listener }: Actor<'_>) -> Self {
-        Self { principal: principal.to_owned(), peer, listener: listener.to_owned() }
+impl From<&ConnectionInfo> for Caller {
+    fn from(connection: &ConnectionInfo) -> Self {
+        let Actor { principal, peer, listener } = connection.actor();
+        Self { principal: principal.to_owned(), groups: connection.login.groups(), peer, listener: listener.to_owned() }
     }
 }
 
@@ -53,7 +57,7 @@ fn resource(subject: Option<&str>) -> (ResourceType, String) {
 
 impl Access for Rights<'_> {
     fn allows(&self, operation: Operation, subject: Option<&str>) -> bool {
-        let Caller { principal, peer, listener } = self.caller;
+        let Caller { principal, groups, peer, listener } = self.caller;
         let authorizer = self.schemas.parts.access.as_ref().filter(|it| !it.is_super_user(principal, listener));
         let Some(authorizer) = authorizer else { return true };
         let operation = match operation {
@@ -65,7 +69,8 @@ impl Access for Rights<'_> {
             Operation::AlterConfigs => AclOperation::AlterConfigs,
         };
         let (kind, name) = resource(subject);
-        authorizer.allows(PrincipalContext { principal, address: peer.ip().to_canonical() }, operation, kind, &name)
+        let client = PrincipalContext { principal, groups: groups.clone(), address: peer.ip().to_canonical() };
+        authorizer.allows(&client, operation, kind, &name)
     }
 }
 

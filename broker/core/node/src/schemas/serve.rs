@@ -199,6 +199,8 @@ fn forwarded(leadership: Leadership, call: &Call) -> SchemaLeaderRequest {
         method: call.method.as_str().into(),
         target: call.target.as_str().into(),
         body: call.body.clone(),
+        groups: call.caller.groups.principals().to_vec(),
+        groups_only_deny: call.caller.groups.only_deny(),
     };
     SchemaLeaderRequest { topic_id: leadership.topic_id, leader_epoch: leadership.epoch, offset: -1, call: Some(call) }
 }

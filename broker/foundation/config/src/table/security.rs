@@ -116,6 +116,9 @@ keys! { pub(super) KEYS:
         "A bearer token's aud claim must contain one of these values.";
     "sasl.oauthbearer.expected.issuer" Text None, High ReadOnly Any, Honoured
         "A bearer token's iss claim must equal this value.";
+    "sasl.oauthbearer.groups.claim.name" Text None, Medium ReadOnly Any, Honoured
+        "The claim of a bearer token that lists its groups, such as groups or realm_access.roles. ACLs name them as \
+         Group:NAME. Without this setting, no such ACL matches.";
     "sasl.oauthbearer.jwks.endpoint.refresh.ms" Long Some("3600000"), Low ReadOnly Any, Honoured
         "The age at which the broker fetches the JWKS again. A token with an unknown key causes an earlier fetch.";
     "sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms" Long Some("10000"), Low ReadOnly Any, Honoured

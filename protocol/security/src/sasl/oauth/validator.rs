@@ -14,12 +14,18 @@ use crate::sasl::{SaslError, parsed, setting};
 
 /// Maximum length of a token.
 const MAX_TOKEN_BYTES: usize = 64 << 10;
+/// Maximum total length of a token's groups, as JSON. The metadata stores them with what the client creates.
+const MAX_GROUP_BYTES: usize = 16 << 10;
+/// The setting that names the claim with the groups.
+const GROUPS_CLAIM: &str = "sasl.oauthbearer.groups.claim.name";
 
 /// The identity in a valid token.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ValidToken {
     /// The user name, from the claim `sasl.oauthbearer.sub.claim.name`.
     pub subject: String,
+    /// The names in the claim `sasl.oauthbearer.groups.claim.name`.
+    pub groups: Vec<String>,
     /// The `exp` claim, plus the allowed clock skew if it has already passed.
     pub expiry_ms: i64,
 }
@@ -49,6 +55,7 @@ pub struct TokenValidator {
     /// Comma-separated.
     audiences: Option<String>,
     subject_claim: String,
+    groups_claim: Option<String>,
     skew_ms: i64,
 }
 
@@ -79,8 +86,14 @@ impl TokenValidator {
             issuer: expected("sasl.oauthbearer.expected.issuer", "sasl.oauthbearer.allow.unverified.issuer")?,
             audiences: expected("sasl.oauthbearer.expected.audience", "sasl.oauthbearer.allow.unverified.audience")?,
             subject_claim: setting(properties, "sasl.oauthbearer.sub.claim.name").unwrap_or("sub").to_owned(),
+            groups_claim: setting(properties, GROUPS_CLAIM).map(str::to_owned),
             skew_ms: i64::from(parsed(properties, "sasl.oauthbearer.clock.skew.seconds", 30_u32)?) * 1000,
         })
+    }
+
+    /// Whether a token can bring groups.
+    pub fn reads_groups(&self) -> bool {
+        self.groups_claim.is_some()
     }
 
     /// Fetches the keys, which are then kept current in the background. Blocks.
@@ -147,7 +160,8 @@ impl TokenValidator {
         let subject = claims[&self.subject_claim].as_str().filter(|subject| !subject.trim().is_empty());
         let subject = subject.ok_or_else(|| rejected(format!("has no {} claim", self.subject_claim)))?;
         let expiry_ms = if expiry_ms > now_ms { expiry_ms } else { expiry_ms.saturating_add(self.skew_ms) };
-        Ok(ValidToken { subject: subject.to_owned(), expiry_ms })
+        let groups = self.groups_claim.as_deref().map_or(Ok(Vec::new()), |name| groups(claims, name))?;
+        Ok(ValidToken { subject: subject.to_owned(), groups, expiry_ms })
     }
 
     fn signed_claims(&self, token: &str, header: &Header) -> Option<Value> {
@@ -161,10 +175,59 @@ impl TokenValidator {
     }
 }
 
+/// Reads a claim, or a path such as `realm_access.roles`. It rejects a token whose groups it cannot all read, because a
+/// DENY may name one of them.
+fn groups(claims: &Value, name: &str) -> Result<Vec<String>, SaslError> {
+    let claim = claims.get(name).unwrap_or_else(|| name.split('.').fold(claims, |value, key| &value[key]));
+    let bytes = claim.to_string().len();
+    if bytes > MAX_GROUP_BYTES {
+        return Err(rejected(format!("has {bytes} bytes in its {name} claim; the limit is {MAX_GROUP_BYTES}")));
+    }
+    let names = match claim {
+        // OpenID Connect's distributed claims, which Entra ID uses beyond 200 groups.
+        Value::Null if !claims["_claim_names"][name].is_null() => {
+            return Err(rejected(format!("only links to its {name} claim; have the provider send fewer groups")));
+        }
+        Value::Null => &[],
+        Value::Array(names) => names.as_slice(),
+        single => std::slice::from_ref(single),
+    };
+    let texts: Option<_> = names.iter().map(|name| name.as_str().map(str::to_owned)).collect();
+    texts
+        .ok_or_else(|| rejected(format!("has a {name} claim that is no string or list of strings; see {GROUPS_CLAIM}")))
+}
+
 fn header(token: &str) -> Result<Header, SaslError> {
     if token.len() > MAX_TOKEN_BYTES {
         return Err(rejected(format!("has {} bytes; the limit is {MAX_TOKEN_BYTES}", token.len())));
     }
     let header = jsonwebtoken::decode_header(token).ok().filter(|header| header.crit.is_none());
     header.ok_or_else(|| rejected("is not a JWT that is signed by a supported algorithm"))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn groups_are_read_whole_or_the_token_is_rejected() {
+        for (claims, name, expected) in [
+            (json!({ "groups": ["a", "b c"] }), "groups", Ok("a|b c")),
+            (json!({ "groups": "CN=a,OU=b" }), "groups", Ok("CN=a,OU=b")),
+            (json!({ "realm_access": { "roles": ["a"] } }), "realm_access.roles", Ok("a")),
+            (json!({ "https://example.com/groups": ["a"] }), "https://example.com/groups", Ok("a")),
+            (json!({ "sub": "ada" }), "sub.groups", Ok("")),
+            (json!({ "groups": ["a", 7] }), "groups", Err("no string")),
+            (json!({ "_claim_names": { "groups": "src1" } }), "groups", Err("only links")),
+            (json!({ "groups": vec!["a"; 5_000] }), "groups", Err("the limit is")),
+        ] {
+            match (groups(&claims, name), expected) {
+                (Ok(found), Ok(expected)) => assert_eq!(found.join("|"), expected),
+                (Err(error), Err(expected)) => assert!(error.to_string().contains(expected), "{error}"),
+                (found, _) => panic!("{name}: {found:?}"),
+            }
+        }
+    }
 }
