@@ -18,8 +18,8 @@ use std::process::ExitCode;
 use clap::{Args, CommandFactory, Parser, Subcommand};
 use goatq_cli::exit::format_error_chain;
 use goatq_cli::{
-    acl, backup, cluster, connect, execute, group, mirror, output, profile, queue, quota, running_config, schema,
-    signals, topic, transaction, user,
+    acl, backup, cluster, connect, execute, group, mirror, output, profile, queue, quota, role, running_config, schema,
+    signals, team, topic, transaction, user, whoami,
 };
 
 /// A log broker that speaks the Kafka protocol.
@@ -74,6 +74,14 @@ enum Command {
     /// Manage access control lists.
     #[command(alias = "acls")]
     Acl(Box<connect::Remote<acl::AclCommand>>),
+    /// Manage the members of roles, which ACLs name as Role:NAME.
+    #[command(alias = "roles")]
+    Role(connect::Remote<role::RoleCommand>),
+    /// Give a team all rights on the names with its prefix.
+    #[command(alias = "teams")]
+    Team(connect::Remote<team::TeamCommand>),
+    /// Show your principal, roles, rights and quotas, and the guardrails that bind you.
+    Whoami(whoami::Whoami),
     /// Back up a cluster to a directory or bucket, and restore it.
     #[command(alias = "backups")]
     Backup(Box<backup::Backup>),
@@ -189,6 +197,9 @@ pub fn main(commit: Option<&'static str>) -> ExitCode {
         Some(Command::Schema(remote)) => execute::schema(&remote),
         Some(Command::User(remote)) => execute::user(&remote),
         Some(Command::Acl(remote)) => execute::acl(&remote),
+        Some(Command::Role(remote)) => execute::role(&remote),
+        Some(Command::Team(remote)) => execute::team(&remote),
+        Some(Command::Whoami(command)) => command.run(),
         Some(Command::Backup(arguments)) => backup::run(&arguments),
         Some(Command::Mirror(remote)) => execute::mirror(&remote),
         Some(Command::Quota(remote)) => execute::quota(&remote),

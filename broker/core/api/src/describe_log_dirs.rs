@@ -128,21 +128,25 @@ pub(crate) async fn handle(cx: &RequestContext, request: DescribeLogDirsRequest)
     if let Err(error) = cx.check_cluster(AclOperation::Describe) {
         return DescribeLogDirsResponse { error_code: error.code(), ..Default::default() };
     }
+    let results = describe_all(cx, request.topics).await;
+    DescribeLogDirsResponse { throttle_time_ms: 0, error_code: ErrorCode::None.code(), results }
+}
+
+/// Describes every directory. The caller checks the client's rights.
+pub(crate) async fn describe_all(
+    cx: &RequestContext,
+    topics: Option<Vec<DescribableLogDirTopic>>,
+) -> Vec<DescribeLogDirsResult> {
     let directories = cx.node.directories.clone();
     let partitions = cx.node.partitions.clone();
-    let context = DescribeContext {
-        image: cx.node.image(),
-        directories,
-        partitions,
-        requested: PartitionFilter::new(request.topics),
-    };
+    let context =
+        DescribeContext { image: cx.node.image(), directories, partitions, requested: PartitionFilter::new(topics) };
     let work = move || {
         let open = context.directories.open().iter().enumerate();
         let open = open.map(|(dir_index, dir)| describe(&context, dir_index, dir));
         open.chain(context.directories.failed().iter().map(|path| offline(path))).collect()
     };
-    let results = cx.node.offload.run(work).await;
-    DescribeLogDirsResponse { throttle_time_ms: 0, error_code: ErrorCode::None.code(), results }
+    cx.node.offload.run(work).await
 }
 
 #[cfg(test)]

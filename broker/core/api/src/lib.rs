@@ -1,5 +1,6 @@
 //! Kafka API handlers: one file per API in `api/`, dispatched through a single table.
 
+mod access;
 mod access_keys;
 pub(crate) mod add_offsets_to_txn;
 pub(crate) mod add_partitions_to_txn;

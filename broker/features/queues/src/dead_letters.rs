@@ -197,11 +197,22 @@ impl DeadLetters {
 
     /// Checks that the ACLs let the group's dead letters go from `source` to its dead-letter topic, if it has one.
     pub(crate) fn authorize(&self, image: &MetadataImage, group: &str, source: &str) -> Result<(), Denial> {
+        self.authorize_by(&self.parts.owners, image, group, source)
+    }
+
+    /// Like [`Self::authorize`], under other ACLs.
+    pub fn authorize_by(
+        &self,
+        owners: &Owners,
+        image: &MetadataImage,
+        group: &str,
+        source: &str,
+    ) -> Result<(), Denial> {
         let Some(config) = GroupQueue::of(image, group).dead_letters else { return Ok(()) };
         let creates = image.topics.by_name(&config.topic).is_none()
             && self.parts.config.with_layers(DeadLetterPolicy::build).auto_create;
         let route = DeadLetterRoute { group, source, target: &config.topic, copies: config.copy_record, creates };
-        self.parts.owners.check_dead_letters(image, route)
+        owners.check_dead_letters(image, route)
     }
 
     fn check_topic(&self, image: &MetadataImage, topic: &str, source: &Partition) -> Result<(), DeadLetterError> {

@@ -3,6 +3,7 @@
 //! Each one is a version of Envelope (key 58), from 10000 on. ApiVersions does not list them, and Kafka's brokers do not
 //! serve them. Each has a module here, a handler in the API table and a row in `docs/reference/private-requests.md`.
 
+pub mod access;
 pub mod access_keys;
 pub mod backup;
 pub mod describe_activity;
@@ -59,6 +60,7 @@ private_apis! {
     QueueMessages => queue_messages;
     ReadReplica => read_replica;
     Scrub => scrub;
+    Access => access;
 }
 
 impl PrivateApi {

@@ -112,7 +112,9 @@ pub(super) async fn reassign(call: &Call, reverts: bool) -> Result<Response> {
 }
 
 pub(super) async fn create_acls(call: &Call) -> Result<Response> {
-    apply(call, Plan::create_acls(call.body()?)?.0).await
+    let (mut plan, _) = Plan::create_acls(call.body()?)?;
+    plan.warn_of_unmatched(&call.admin).await;
+    apply(call, plan).await
 }
 
 pub(super) async fn delete_user(call: &Call) -> Result<Response> {

@@ -3,7 +3,6 @@
 use std::fmt;
 use std::str::FromStr;
 
-use goatq_metadata::format::Gate;
 use goatq_metadata::image;
 use goatq_protocol::message::create_acls::AclCreation;
 use goatq_protocol::message::delete_acls::DeleteAclsFilter;
@@ -101,11 +100,27 @@ impl AclFilter {
     }
 }
 
-fn unknown() -> AdminError {
+pub(crate) fn unknown() -> AdminError {
     AdminError::new(ErrorKind::Failed, "an ACL has an unknown type; use a newer goatq")
 }
 
+/// Completes "an ACL to".
+impl fmt::Display for Acl {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { principal, host, resource_type, resource_name, pattern_type, operation, permission } = self;
+        write!(
+            f,
+            "{permission} {principal} at host {host} the operation {operation} on the {pattern_type} {resource_type} \
+             {resource_name}"
+        )
+    }
+}
+
 impl Acl {
+    pub(crate) fn membership(role: &str, member: &str) -> Result<Self> {
+        Self::from_stored(&image::Acl::membership(role, member))
+    }
+
     fn new(resource: &DescribeAclsResource, acl: &AclDescription) -> Option<Self> {
         Some(Self {
             principal: acl.principal.to_string(),
@@ -183,7 +198,7 @@ impl Admin {
 
     /// Lists the memberships of roles, sorted by member. Kafka and a cluster below their format level have none.
     pub async fn memberships(&self) -> Result<Vec<Acl>> {
-        if !self.is_goatq().await? || self.format_levels().await?.0 < Gate::Roles.level() {
+        if !self.has_roles().await? {
             return Ok(Vec::new());
         }
         self.acls(&AclFilter { resource_type: Some(ResourceType::Role), ..AclFilter::default() }).await

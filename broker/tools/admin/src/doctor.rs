@@ -1,5 +1,6 @@
 //! Finds risks in a running cluster. This file collects most facts, and the submodules hold the rules.
 
+mod acls;
 mod balancer;
 mod dead_letters;
 mod defaults;
@@ -35,7 +36,7 @@ use super::topics::Topic;
 use super::{Admin, AdminError, ErrorKind, Result, Target, check, single};
 
 /// The values of [`Finding::check`].
-pub const CHECKS: [&str; 24] = [
+pub const CHECKS: [&str; 25] = [
     "quorum",
     "brokers",
     "addresses",
@@ -56,6 +57,7 @@ pub const CHECKS: [&str; 24] = [
     "certificates",
     passwords::CHECK,
     "logins",
+    acls::CHECK,
     "mirrors",
     "schemas",
     tiering::CHECK,
@@ -168,6 +170,7 @@ impl Admin {
             findings.extend(self.check_retention(&serving).await);
             findings.extend(attempt("settings", self.check_defaults(&survey)).await);
             findings.extend(passwords::finding(&survey));
+            findings.extend(attempt(acls::CHECK, Box::pin(acls::check(self))).await);
             let (pending, letter_notes) = Box::pin(dead_letters::check(self, &topics)).await;
             findings.extend(pending);
             findings.sort_by_key(|finding| finding.severity);

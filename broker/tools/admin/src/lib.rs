@@ -3,6 +3,7 @@
 //! Every operation consists of Kafka requests, so the brokers authorize, throttle and audit it. Operations on many
 //! partitions or groups send a few requests per broker. The caller supplies the connections through a [`Connector`].
 
+pub mod access;
 pub mod access_keys;
 pub mod acls;
 pub mod backlog;
@@ -32,6 +33,7 @@ pub mod quotas;
 pub mod redrive;
 pub mod resend;
 pub mod reset;
+pub mod roles;
 mod safeguards;
 pub mod schemas;
 pub mod scrub;

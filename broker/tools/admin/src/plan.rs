@@ -7,6 +7,8 @@ mod acls;
 pub mod configs;
 mod deletions;
 mod moves;
+mod roles;
+mod teams;
 
 use std::time::Duration;
 
@@ -17,7 +19,9 @@ use super::configs::Resource;
 use super::queue_setup::configs::Changes;
 use super::{Admin, AdminError, ErrorKind, Result};
 pub use acls::principal;
+pub(crate) use acls::typed_principal;
 pub use moves::MoveProgress;
+pub use teams::NewTeam;
 
 /// How long a warning waits for a figure. A broker that hangs must not hold up the change itself.
 const FIGURE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -39,6 +43,7 @@ enum Step {
     /// `None` cancels a partition's move.
     Reassign(String, Vec<(i32, Option<Vec<i32>>)>),
     CreateAcls(Vec<Acl>),
+    DeleteAcls(Vec<Acl>),
     DeleteTopic(String),
     DeleteUser(String),
 }
@@ -50,6 +55,7 @@ impl Plan {
                 Step::Configure(resource, changes) => admin.alter_configs(resource, changes).await?,
                 Step::Reassign(topic, targets) => admin.reassign(topic, targets).await?,
                 Step::CreateAcls(acls) => admin.create_acls(acls).await?,
+                Step::DeleteAcls(acls) => admin.delete_acls(acls).await?,
                 Step::DeleteTopic(name) => admin.delete_topic(name).await?,
                 Step::DeleteUser(name) => admin.delete_user(name).await?,
             }

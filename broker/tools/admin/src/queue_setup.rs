@@ -5,6 +5,7 @@ pub mod configs;
 mod create;
 
 pub use alter::QueueChange;
+pub(crate) use create::DEFAULT_PREFIX;
 pub use create::{Creation, NewQueue};
 
 use crate::{Admin, AdminError, ErrorKind, count};

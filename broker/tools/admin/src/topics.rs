@@ -201,11 +201,31 @@ impl Admin {
         self.retrying(|| async { self.topic(name).await.map(drop).map_err(transient) }).await
     }
 
+    /// Returns the size of each partition's largest replica, by topic and partition. A user without Describe on the
+    /// cluster gets those of the topics that it may describe.
+    pub(crate) async fn sizes(&self, only: Option<&Topic>) -> Result<BTreeMap<String, BTreeMap<i32, u64>>> {
+        let selection =
+            |it: &Topic| vec![DescribableLogDirTopic { topic: it.name.as_str().into(), partitions: it.indexes() }];
+        let replicas = match self.query_log_dirs(DescribeLogDirsRequest { topics: only.map(selection) }).await {
+            Err(error) if error.kind == ErrorKind::Denied => self.own_replicas(only.map(|topic| &*topic.name)).await?,
+            dirs => {
+                dirs?.into_iter().flat_map(|dir| dir.replicas).map(|it| (it.topic, it.partition, it.bytes)).collect()
+            }
+        };
+        let mut sizes = BTreeMap::<String, BTreeMap<i32, u64>>::new();
+        for (topic, partition, bytes) in replicas {
+            let size = sizes.entry(topic).or_default().entry(partition).or_default();
+            *size = bytes.max(*size);
+        }
+        Ok(sizes)
+    }
+
     pub fn list_topics(&self) -> LocalBoxFuture<'_, Result<Vec<TopicSummary>>> {
         Box::pin(async move {
-            let (topics, dirs) = tokio::join!(self.topics(None), self.log_dirs(true));
-            let dirs = dirs.unwrap_or_default();
-            let sizes = partition_sizes(&dirs);
+            let (topics, sizes) = tokio::join!(self.topics(None), self.sizes(None));
+            let sizes = sizes.unwrap_or_default();
+            let size =
+                |topic: &Topic, partition: &Partition| sizes.get(&topic.name)?.get(&partition.partition).copied();
             let summary = |topic: &Topic| {
                 let partitions = || topic.partitions.iter();
                 TopicSummary {
@@ -215,7 +235,7 @@ impl Admin {
                     replication_factor: topic.replication_factor(),
                     under_replicated: partitions().filter(|partition| partition.is_under_replicated()).count(),
                     offline: partitions().filter(|partition| partition.leader.is_none()).count(),
-                    bytes: partitions().map(|partition| sizes.get(&(&topic.name, partition.partition)).copied()).sum(),
+                    bytes: partitions().map(|partition| size(topic, partition)).sum(),
                 }
             };
             Ok(topics?.iter().map(summary).collect())
@@ -243,10 +263,9 @@ impl Admin {
         Box::pin(async move {
             let topic = self.topic(name).await?;
             let resource = Resource::Topic(name.to_owned());
-            let topics = Some(vec![DescribableLogDirTopic { topic: name.into(), partitions: topic.indexes() }]);
-            let ((starts, ends), dirs, configs, remote_sizes) = tokio::join!(
+            let ((starts, ends), sizes, configs, remote_sizes) = tokio::join!(
                 self.log_bounds(slice::from_ref(&topic), false),
-                self.query_log_dirs(DescribeLogDirsRequest { topics }),
+                self.sizes(Some(&topic)),
                 self.configs(&resource),
                 self.remote_sizes(&topic)
             );
@@ -255,12 +274,11 @@ impl Admin {
                 configs => Some(configs?),
             };
             let min_isr_note = configs.as_ref().and_then(|it| min_in_sync_note(it, topic.replication_factor()));
-            let dirs = dirs.unwrap_or_default();
-            let sizes = partition_sizes(&dirs);
+            let sizes = sizes.unwrap_or_default().remove(name).unwrap_or_default();
             let partitions = topic.partitions.into_iter().map(|state| PartitionDetail {
                 start_offset: starts.get(name, state.partition),
                 end_offset: ends.get(name, state.partition),
-                bytes: sizes.get(&(name, state.partition)).copied(),
+                bytes: sizes.get(&state.partition).copied(),
                 remote_bytes: remote_sizes.get(&state.partition).copied(),
                 state,
             });

@@ -1,12 +1,14 @@
 //! `goatq acl`. The flags are those of `kafka-acls.sh`.
 
+mod check;
+
 use std::collections::BTreeSet;
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
 use goatq_config::schemas::SUBJECT_ACL_PREFIX;
 
-use super::connect::ClientArgs;
+use super::connect::{ClientArgs, warn};
 use super::exit::usage;
 use super::schema::subject_name;
 use super::table::{Table, count};
@@ -33,11 +35,14 @@ pub enum AclCommand {
     /// Delete the ACLs that match the flags.
     #[command(aliases = ["rm", "remove"])]
     Delete(Selection),
+    /// Say whether a principal may do an operation, and which ACL decides that. Exits with 1 if it is denied.
+    #[command(alias = "why")]
+    Check(check::Check),
 }
 
 #[derive(Debug, Default, PartialEq, Args)]
 pub struct Selection {
-    /// An allowed principal: NAME or User:NAME.
+    /// An allowed principal: NAME, User:NAME, Role:NAME or Group:NAME.
     #[arg(long, value_name = "PRINCIPAL")]
     allow_principal: Vec<String>,
     /// A denied principal.
@@ -49,6 +54,24 @@ pub struct Selection {
     /// A client address or CIDR range [default for create: *]
     #[arg(long, value_delimiter = ',')]
     host: Vec<String>,
+    #[command(flatten)]
+    resources: Resources,
+    /// literal or prefixed [default for create: literal]
+    #[arg(long, value_name = "TYPE")]
+    resource_pattern_type: Option<PatternType>,
+    /// Comma-separated: all, read, write, create, delete, alter, describe, describe-configs, alter-configs, ...
+    #[arg(long, value_delimiter = ',')]
+    operation: Vec<Operation>,
+    /// Write and describe on topics and transactional ids, create on topics, and read and write on subjects.
+    #[arg(long)]
+    producer: bool,
+    /// Read on topics, groups and subjects, and describe on topics.
+    #[arg(long)]
+    consumer: bool,
+}
+
+#[derive(Debug, Default, PartialEq, Args)]
+struct Resources {
     /// A topic, or * for all.
     #[arg(long, value_delimiter = ',')]
     topic: Vec<String>,
@@ -70,31 +93,10 @@ pub struct Selection {
     /// The cluster.
     #[arg(long)]
     cluster: bool,
-    /// literal or prefixed [default for create: literal]
-    #[arg(long, value_name = "TYPE")]
-    resource_pattern_type: Option<PatternType>,
-    /// Comma-separated: all, read, write, create, delete, alter, describe, describe-configs, alter-configs, ...
-    #[arg(long, value_delimiter = ',')]
-    operation: Vec<Operation>,
-    /// Write and describe on topics and transactional ids, create on topics, and read and write on subjects.
-    #[arg(long)]
-    producer: bool,
-    /// Read on topics, groups and subjects, and describe on topics.
-    #[arg(long)]
-    consumer: bool,
 }
 
-fn is_subject(resource: ResourceType, name: &str) -> bool {
-    resource == ResourceType::Topic && name.starts_with(SUBJECT_ACL_PREFIX)
-}
-
-impl Selection {
-    fn principals(&self) -> Vec<(Permission, &String)> {
-        let allowed = self.allow_principal.iter().chain(&self.principal).map(|name| (Permission::Allow, name));
-        allowed.chain(self.deny_principal.iter().chain(&self.principal).map(|name| (Permission::Deny, name))).collect()
-    }
-
-    fn resources(&self) -> Vec<(ResourceType, String)> {
+impl Resources {
+    fn list(&self) -> Vec<(ResourceType, String)> {
         let named = [
             (ResourceType::Topic, &self.topic),
             (ResourceType::Group, &self.group),
@@ -106,6 +108,17 @@ impl Selection {
         let subjects = self.subject.iter().map(|name| if name == "*" { "" } else { name.as_str() });
         let subjects = subjects.map(|name| (ResourceType::Topic, format!("{SUBJECT_ACL_PREFIX}{name}")));
         named.chain(subjects).chain(self.cluster.then(|| (ResourceType::Cluster, CLUSTER_NAME.to_owned()))).collect()
+    }
+}
+
+fn is_subject(resource: ResourceType, name: &str) -> bool {
+    resource == ResourceType::Topic && name.starts_with(SUBJECT_ACL_PREFIX)
+}
+
+impl Selection {
+    fn principals(&self) -> Vec<(Permission, &String)> {
+        let allowed = self.allow_principal.iter().chain(&self.principal).map(|name| (Permission::Allow, name));
+        allowed.chain(self.deny_principal.iter().chain(&self.principal).map(|name| (Permission::Deny, name))).collect()
     }
 
     fn operations(&self, resource: ResourceType, name: &str) -> Vec<Operation> {
@@ -125,15 +138,17 @@ impl Selection {
     /// The cluster resource is always literal, so that one command can name it together with prefixes. All
     /// subjects are always a prefix.
     fn pattern_type(&self, resource: ResourceType, name: &str) -> Option<PatternType> {
-        if resource == ResourceType::Topic && name == SUBJECT_ACL_PREFIX && self.subject.iter().any(|name| name == "*")
+        if resource == ResourceType::Topic
+            && name == SUBJECT_ACL_PREFIX
+            && self.resources.subject.iter().any(|name| name == "*")
         {
             return Some(PatternType::Prefixed);
         }
-        self.resource_pattern_type.filter(|_| !(self.cluster && resource == ResourceType::Cluster))
+        self.resource_pattern_type.filter(|_| !(self.resources.cluster && resource == ResourceType::Cluster))
     }
 
     async fn matching(&self, admin: &Admin) -> anyhow::Result<Vec<Acl>> {
-        let resources = self.resources();
+        let resources = self.resources.list();
         let any_operation = self.operation.is_empty() && !self.producer && !self.consumer;
         let mut acls = admin.acls(&AclFilter::default()).await?;
         // A malformed principal, such as `user:bob`, is selected by its own spelling.
@@ -158,12 +173,12 @@ impl Selection {
         if !self.principal.is_empty() || self.principals().is_empty() {
             return Err(usage("name the principal with --allow-principal or --deny-principal"));
         }
-        if self.resources().is_empty() {
+        if self.resources.list().is_empty() {
             return Err(usage("name a resource with --topic, --group, --subject, --transactional-id or --cluster"));
         }
         let hosts = if self.host.is_empty() { &vec!["*".to_owned()] } else { &self.host };
         let mut acls = BTreeSet::new();
-        for (resource_type, name) in self.resources() {
+        for (resource_type, name) in self.resources.list() {
             let operations = self.operations(resource_type, &name);
             if operations.is_empty() {
                 let remedy = "pass --operation, --producer or --consumer";
@@ -194,13 +209,17 @@ pub(crate) async fn run(admin: &Admin, args: &ClientArgs, command: &AclCommand) 
             args.finish(&acls, || table(&acls))
         }
         AclCommand::Create { selection, dry_run } => {
-            let (plan, acls) = Plan::create_acls(selection.combinations()?).map_err(|error| usage(error.message))?;
+            let (mut plan, acls) =
+                Plan::create_acls(selection.combinations()?).map_err(|error| usage(error.message))?;
+            plan.warn_of_unmatched(admin).await;
             if *dry_run {
                 return args.preview(&plan);
             }
+            plan.warnings.iter().for_each(|warning| warn(warning));
             plan.apply(admin).await?;
             args.finish(&acls, || table(&acls))
         }
+        AclCommand::Check(check) => check.run(admin, args).await,
         AclCommand::Delete(selection) if *selection == Selection::default() => {
             Err(usage("select the ACLs to delete, for example with --principal or --topic"))
         }
@@ -216,7 +235,7 @@ pub(crate) async fn run(admin: &Admin, args: &ClientArgs, command: &AclCommand) 
     }
 }
 
-fn table(acls: &[Acl]) -> String {
+pub(crate) fn table(acls: &[Acl]) -> String {
     let mut table = Table::new(&["PRINCIPAL", "HOST", "PERMISSION", "OPERATION", "RESOURCE", "NAME", "PATTERN"]);
     for Acl { principal, host, resource_type, resource_name, pattern_type, operation, permission } in acls {
         table.row(&[principal, host, permission, operation, resource_type, resource_name, pattern_type]);

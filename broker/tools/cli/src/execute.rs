@@ -27,8 +27,16 @@ pub fn quota(remote: &Remote<crate::quota::QuotaCommand>) -> anyhow::Result<Exit
     remote.run(crate::quota::run)
 }
 
+pub fn role(remote: &Remote<crate::role::RoleCommand>) -> anyhow::Result<ExitCode> {
+    remote.run(crate::role::run)
+}
+
 pub fn schema(remote: &Remote<crate::schema::SchemaCommand>) -> anyhow::Result<ExitCode> {
     remote.run(crate::schema::run)
+}
+
+pub fn team(remote: &Remote<crate::team::TeamCommand>) -> anyhow::Result<ExitCode> {
+    remote.run(crate::team::run)
 }
 
 pub fn topic(remote: &Remote<crate::topic::TopicCommand>) -> anyhow::Result<ExitCode> {

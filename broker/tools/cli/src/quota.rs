@@ -134,7 +134,7 @@ pub(crate) async fn run(admin: &Admin, args: &ClientArgs, command: &QuotaCommand
     }
 }
 
-fn table(quotas: &[Quota]) -> String {
+pub(crate) fn table(quotas: &[Quota]) -> String {
     let mut table = Table::new(&["USER", "CLIENT-ID", "IP", "QUOTA", "VALUE"]);
     for quota in quotas {
         let name = |kind: &str| optional(quota.entity.get(kind).map(|name| name.as_deref().unwrap_or("<default>")));

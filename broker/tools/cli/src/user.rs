@@ -41,7 +41,8 @@ pub enum UserCommand {
     /// Replace a user's password.
     #[command(alias = "alter")]
     Update(Credentials),
-    /// Delete a user with its sessions, delegation tokens and access keys. Its ACLs and quotas remain.
+    /// Delete a user with its sessions, delegation tokens and access keys. It leaves its roles, except those with
+    /// a DENY. Its ACLs and quotas remain.
     #[command(alias = "rm")]
     Delete {
         /// Name of the user.

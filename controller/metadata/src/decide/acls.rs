@@ -95,7 +95,7 @@ impl AclFilter {
 }
 
 /// Whether `acl` applies to a resource with this name.
-fn applies_to(acl: &Acl, name: &str) -> bool {
+pub fn applies_to(acl: &Acl, name: &str) -> bool {
     match acl.pattern_type {
         PatternType::Literal => *acl.resource_name == *name || &*acl.resource_name == "*",
         PatternType::Prefixed => name.starts_with(&*acl.resource_name),

@@ -1,25 +1,46 @@
 //! Plans new ACLs. It refuses those that can never match, which Kafka's API accepts.
 
+use std::collections::BTreeSet;
+
 use goatq_auth::authorizer::Hosts;
 use goatq_config::schemas::SUBJECT_ACL_PREFIX;
+use goatq_metadata::image::ROLE_PREFIX;
 use goatq_metadata::topic_name::{self, TopicNameError};
 
-use super::{Plan, Step, invalid};
-use crate::Result;
+use super::{Plan, Step, figure, invalid};
 use crate::acls::{Acl, Operation, PatternType, ResourceType};
+use crate::{Admin, Result};
 
 const SUBJECT_OPERATIONS: [Operation; 7] = {
     use Operation::{All, AlterConfigs, Delete, Describe, DescribeConfigs, Read, Write};
     [All, Read, Write, Delete, Describe, DescribeConfigs, AlterConfigs]
 };
 
-/// Completes `NAME` or `user:NAME` to `User:NAME`.
+/// Completes `NAME` to `User:NAME`, and corrects the case of the types `User`, `Role` and `Group`.
 pub fn principal(text: &str) -> String {
     match text.split_once(':') {
-        Some((kind, name)) if kind.eq_ignore_ascii_case("user") => format!("User:{name}"),
-        Some((kind, _)) if !kind.contains('=') => text.to_owned(),
+        Some((kind, name)) if !kind.contains('=') => {
+            let known = ["User", "Role", "Group"].into_iter().find(|known| known.eq_ignore_ascii_case(kind));
+            format!("{}:{name}", known.unwrap_or(kind))
+        }
         _ => format!("User:{text}"),
     }
+}
+
+/// Like [`principal`], but refuses a spelling that can never match.
+pub(crate) fn typed_principal(text: &str) -> Result<String> {
+    let principal = principal(text);
+    if principal.split_once(':').is_none_or(|(kind, name)| has_spaces(kind) || has_spaces(name) || name.is_empty()) {
+        return Err(invalid(format!("{principal:?} matches no principal; write User:NAME without spaces around it")));
+    }
+    if ["Role:*", "Group:*"].contains(&&*principal) {
+        return Err(invalid(format!("{principal} matches no principal; for everyone, write User:*")));
+    }
+    Ok(principal)
+}
+
+fn has_spaces(text: &str) -> bool {
+    text.trim() != text
 }
 
 impl Plan {
@@ -27,25 +48,33 @@ impl Plan {
     pub fn create_acls(mut acls: Vec<Acl>) -> Result<(Self, Vec<Acl>)> {
         let mut plan = Self::default();
         for acl in &mut acls {
-            acl.principal = principal(&acl.principal);
+            acl.principal = typed_principal(&acl.principal)?;
             check(acl)?;
-            let Acl { principal, host, resource_type, resource_name, pattern_type, operation, permission } = &*acl;
-            plan.changes.push(format!(
-                "Create an ACL to {permission} {principal} at host {host} the operation {operation} on the \
-                 {pattern_type} {resource_type} {resource_name}."
-            ));
+            plan.changes.push(format!("Create an ACL to {acl}."));
         }
         plan.steps.push(Step::CreateAcls(acls.clone()));
         Ok((plan, acls))
     }
+
+    /// Warns of each principal of the new ACLs and memberships that no client can have.
+    pub async fn warn_of_unmatched(&mut self, admin: &Admin) {
+        let created =
+            self.steps.iter().flat_map(|step| if let Step::CreateAcls(acls) = step { &acls[..] } else { &[] });
+        let mut principals = BTreeSet::from_iter(created.clone().map(|acl| acl.principal.as_str()));
+        for membership in created.filter(|acl| acl.resource_type == ResourceType::Role) {
+            principals.remove(&*format!("{ROLE_PREFIX}{}", membership.resource_name));
+        }
+        for (principal, why) in figure(admin.unmatched(principals)).await.unwrap_or_default() {
+            self.warnings.push(format!("{principal} matches no client, because {}. {}", why.cause(), why.remedy()));
+        }
+    }
 }
 
-fn check(Acl { principal, host, resource_type, resource_name: name, pattern_type, operation, .. }: &Acl) -> Result<()> {
+fn check(Acl { host, resource_type, resource_name: name, pattern_type, operation, .. }: &Acl) -> Result<()> {
     let subject = name.strip_prefix(SUBJECT_ACL_PREFIX).filter(|_| *resource_type == ResourceType::Topic);
     let noun = if subject.is_some() { "subject".to_owned() } else { resource_type.to_string() };
-    let has_spaces = |text: &str| text.trim() != text;
-    if principal.split_once(':').is_none_or(|(kind, user)| has_spaces(kind) || has_spaces(user) || user.is_empty()) {
-        return Err(invalid(format!("{principal:?} matches no principal; write User:NAME without spaces around it")));
+    if *resource_type == ResourceType::Role {
+        return Err(invalid("an ACL names a role as its principal, Role:NAME; `goatq role add` adds members"));
     }
     if Hosts::parse(host).is_none() {
         return Err(invalid(format!("{host:?} matches no host; write an IP address, a CIDR range or *")));

@@ -10,7 +10,6 @@ use super::{Plan, Step, figure, invalid, records, span};
 use crate::configs::{ConfigEntry, Resource, topic_default, value_of};
 use crate::offsets::Position;
 use crate::queue_setup::configs::Changes;
-use crate::topics::partition_sizes;
 use crate::{Admin, Result, size};
 
 /// The topic configs that delete records. The broker's keys have the prefix `log.`.
@@ -121,9 +120,8 @@ impl Admin {
             }
         }
         if let Some(limit) = lowered(before.bytes, after.bytes) {
-            let excess = figure(self.log_dirs(true)).await.map(|dirs| {
-                let sizes = partition_sizes(&dirs).into_iter().filter(|((topic, _), _)| *topic == name);
-                sizes.map(|(_, bytes)| bytes.saturating_sub(limit)).sum::<u64>()
+            let excess = figure(self.sizes(None)).await.map(|mut sizes| {
+                sizes.remove(name).unwrap_or_default().values().map(|bytes| bytes.saturating_sub(limit)).sum::<u64>()
             });
             if excess != Some(0) {
                 let excess = excess.map_or_else(|| "an unknown amount".to_owned(), size);

@@ -6,6 +6,7 @@ use futures_util::future::LocalBoxFuture;
 use goatq_metadata::decide::undelete::INTERNAL_TOPICS;
 
 use super::{Plan, Step, figure, records, span};
+use crate::acls::Acl;
 use crate::configs::value_of;
 use crate::queues::{self, QueuePartition};
 use crate::topics::Topic;
@@ -72,6 +73,21 @@ impl Admin {
         if is_caller {
             plan.warnings
                 .push(format!("You are logged in as {name}. Only another administrator can let you in again."));
+        }
+        let member = format!("User:{name}");
+        let roles = if self.has_roles().await? { figure(self.roles()).await.unwrap_or_default() } else { Vec::new() };
+        let mut ended = Vec::new();
+        for role in roles.iter().filter(|role| role.members.contains(&member)) {
+            if role.denials().next().is_some() {
+                let name = &role.name;
+                plan.warnings.push(format!("{member} stays in role {name} with its rights, because it has a DENY."));
+            } else {
+                plan.changes.push(format!("Remove {member} from role {}.", role.name));
+                ended.push(Acl::membership(&role.name, &member)?);
+            }
+        }
+        if !ended.is_empty() {
+            plan.warnings.extend(self.stops(&[], &ended).await);
         }
         plan.steps.push(Step::DeleteUser(name.to_owned()));
         Ok(plan)

@@ -55,7 +55,7 @@ pub async fn overrides(admin: &Admin, resource: Resource) -> crate::Result<BTree
 }
 
 /// Returns the prefix that the brokers require of dead-letter topics, if the user may see it.
-pub(super) async fn dead_letter_prefix(admin: &Admin) -> crate::Result<Option<String>> {
+pub(crate) async fn dead_letter_prefix(admin: &Admin) -> crate::Result<Option<String>> {
     let Some(broker) = admin.cluster().await?.live_brokers().pop() else { return Ok(None) };
     let entries = if_allowed(admin.configs(&Resource::Broker(broker)).await)?;
     Ok(entries.and_then(|entries| value_of(&entries, "errors.deadletterqueue.topic.name.prefix")))

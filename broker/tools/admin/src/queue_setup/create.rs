@@ -19,7 +19,7 @@ use crate::reset::{ResetPlan, TopicSelection};
 use crate::topics::NewTopic;
 use crate::{Admin, AdminError, ErrorKind, count};
 
-const DEFAULT_PREFIX: &str = "dlq.";
+pub(crate) const DEFAULT_PREFIX: &str = "dlq.";
 const OFFSET_RESET: &str = "share.auto.offset.reset";
 /// The group configs of a new queue, unless the group has its own values.
 const SAFE_DEFAULTS: [(&str, &str); 2] =

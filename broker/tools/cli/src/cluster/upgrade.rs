@@ -5,10 +5,14 @@ use std::process::ExitCode;
 use anyhow::{Context, ensure};
 use clap::Args;
 use goatq_metadata::format::{Gate, LATEST_FORMAT_LEVEL};
+use goatq_metadata::image::{GROUP_PREFIX, ROLE_PREFIX};
+use goatq_protocol::ErrorCode;
 use serde_json::json;
 
-use crate::connect::ClientArgs;
+use crate::acl;
+use crate::connect::{ClientArgs, warn};
 use goatq_admin::Admin;
+use goatq_admin::acls::{Acl, AclFilter};
 
 /// What clients and operators notice of each level.
 const CHANGES: [(Gate, &str); 4] = [
@@ -51,10 +55,18 @@ impl Upgrade {
         ensure!(level >= current, "the cluster is at format level {current}, and the level cannot be lowered");
         let is_new = |gate: &Gate| (current + 1..=level).contains(&gate.level());
         let changes: Vec<&str> = CHANGES.iter().filter(|(gate, _)| is_new(gate)).map(|(_, text)| *text).collect();
+        let acls = if is_new(&Gate::Roles) { acls_of_roles_and_groups(admin).await } else { Vec::new() };
         if level > current {
             self.args.check_target()?;
             if !changes.is_empty() {
                 eprintln!("Level {level} changes these defaults:\n  - {}", changes.join("\n  - "));
+            }
+            if !acls.is_empty() {
+                eprintln!(
+                    "These ACLs begin to apply: those of a group once sasl.oauthbearer.groups.claim.name is set, and \
+                     those of a role once it has members.\n{}",
+                    acl::table(&acls)
+                );
             }
             let raised = admin.raise_format_level(level, self.dry_run).await;
             raised.with_context(|| format!("cannot raise the format level from {current} to {level}"))?;
@@ -65,10 +77,23 @@ impl Upgrade {
                  {LATEST_FORMAT_LEVEL}, upgrade every node and repeat this command"
             );
         }
-        self.args.finish(&json!({ "from": current, "to": level, "changes": changes }), || match self.dry_run {
-            _ if level == current => format!("The cluster is at format level {current}; nothing to do."),
-            true => format!("The cluster is at format level {current}. All nodes support level {level}."),
-            false => format!("Raised the format level from {current} to {level}."),
+        self.args.finish(&json!({ "from": current, "to": level, "changes": changes, "acls": acls }), || {
+            match self.dry_run {
+                _ if level == current => format!("The cluster is at format level {current}; nothing to do."),
+                true => format!("The cluster is at format level {current}. All nodes support level {level}."),
+                false => format!("Raised the format level from {current} to {level}."),
+            }
         })
     }
+}
+
+async fn acls_of_roles_and_groups(admin: &Admin) -> Vec<Acl> {
+    let mut acls = admin.acls(&AclFilter::default()).await.unwrap_or_else(|error| {
+        if error.code != Some(ErrorCode::SecurityDisabled) {
+            warn(&format!("cannot list the ACLs of roles and groups, which begin to apply: {error}"));
+        }
+        Vec::new()
+    });
+    acls.retain(|acl| [ROLE_PREFIX, GROUP_PREFIX].iter().any(|prefix| acl.principal.starts_with(prefix)));
+    acls
 }

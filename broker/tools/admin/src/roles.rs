@@ -1,0 +1,119 @@
+//! Roles. A role exists while it has a member or an ACL.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use goatq_metadata::format::Gate;
+use goatq_metadata::image::{GROUP_PREFIX, ROLE_PREFIX};
+use serde::Serialize;
+
+use super::acls::{Acl, AclFilter, Permission};
+use super::{Admin, AdminError, ErrorKind, Result};
+
+#[derive(Debug, Default, Serialize)]
+pub struct Role {
+    pub name: String,
+    /// Each is `User:NAME` or `Group:NAME`.
+    pub members: Vec<String>,
+    /// Those whose principal is `Role:NAME`.
+    pub acls: Vec<Acl>,
+}
+
+impl Role {
+    pub(crate) fn denials(&self) -> impl Iterator<Item = &Acl> {
+        self.acls.iter().filter(|acl| acl.permission == Permission::Deny)
+    }
+}
+
+/// Why no client has the ACLs of a principal.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Unmatched {
+    UnknownType,
+    BelowLevel,
+    NoMembers,
+    NoClaim,
+}
+
+impl Unmatched {
+    pub(crate) fn cause(self) -> &'static str {
+        match self {
+            Self::UnknownType => "goatQ has no principals of that type",
+            Self::BelowLevel => "roles and groups need format level 6",
+            Self::NoMembers => "the role has no members",
+            Self::NoClaim => "no listener takes groups from bearer tokens",
+        }
+    }
+
+    pub(crate) fn remedy(self) -> &'static str {
+        match self {
+            Self::UnknownType => "Name User:NAME, Role:NAME or Group:NAME instead.",
+            Self::BelowLevel => "Run `goatq cluster upgrade`.",
+            Self::NoMembers => "Add members with `goatq role add`.",
+            Self::NoClaim => "Set sasl.oauthbearer.groups.claim.name on the brokers.",
+        }
+    }
+}
+
+impl Admin {
+    /// Lists the roles, sorted by name.
+    pub async fn roles(&self) -> Result<Vec<Role>> {
+        let everything = AclFilter::default();
+        let (acls, memberships) = tokio::try_join!(self.acls(&everything), self.memberships())?;
+        let mut roles = BTreeMap::<String, Role>::new();
+        for acl in acls {
+            if let Some(name) = acl.principal.strip_prefix(ROLE_PREFIX) {
+                roles.entry(name.to_owned()).or_default().acls.push(acl);
+            }
+        }
+        for membership in memberships {
+            roles.entry(membership.resource_name).or_default().members.push(membership.principal);
+        }
+        Ok(roles.into_iter().map(|(name, role)| Role { name, ..role }).collect())
+    }
+
+    /// `name` may have the form `Role:NAME`.
+    pub async fn role(&self, name: &str) -> Result<Role> {
+        let name = role_name(name);
+        let found = self.roles().await?.into_iter().find(|role| role.name == name);
+        found.ok_or_else(|| AdminError::new(ErrorKind::NotFound, format!("role {name} has no members and no ACLs")))
+    }
+
+    pub(crate) async fn has_roles(&self) -> Result<bool> {
+        Ok(self.is_goatq().await? && self.format_levels().await?.0 >= Gate::Roles.level())
+    }
+
+    pub(crate) async fn require_roles(&self) -> Result<()> {
+        if self.has_roles().await? {
+            return Ok(());
+        }
+        let level = Gate::Roles.level();
+        let message = format!("roles need a goatQ cluster at format level {level}: run `goatq cluster upgrade`");
+        Err(AdminError::new(ErrorKind::Conflict, message))
+    }
+
+    /// Returns the principals that no client can have. A user may be known to an outside provider, so it is never
+    /// among them. Nor is any principal on Kafka, where plugins define the types.
+    pub(crate) async fn unmatched<'a>(&self, principals: BTreeSet<&'a str>) -> Result<Vec<(&'a str, Unmatched)>> {
+        let others = Vec::from_iter(principals.into_iter().filter(|principal| !principal.starts_with("User:")));
+        if others.is_empty() || !self.knows_roles().await? {
+            return Ok(Vec::new());
+        }
+        let (has_roles, reads_groups, memberships) =
+            tokio::try_join!(self.has_roles(), self.reads_groups(), self.memberships())?;
+        let filled = BTreeSet::from_iter(memberships.iter().map(|membership| membership.resource_name.as_str()));
+        let why = |principal: &str| match principal.strip_prefix(ROLE_PREFIX) {
+            None if !principal.starts_with(GROUP_PREFIX) => Some(Unmatched::UnknownType),
+            _ if !has_roles => Some(Unmatched::BelowLevel),
+            Some(role) => (!filled.contains(role)).then_some(Unmatched::NoMembers),
+            None => (!reads_groups).then_some(Unmatched::NoClaim),
+        };
+        Ok(others.into_iter().filter_map(|principal| Some((principal, why(principal)?))).collect())
+    }
+}
+
+/// Drops `Role:` from the start of a typed name.
+pub(crate) fn role_name(text: &str) -> &str {
+    match text.split_at_checked(ROLE_PREFIX.len()) {
+        Some((prefix, name)) if prefix.eq_ignore_ascii_case(ROLE_PREFIX) => name,
+        _ => text,
+    }
+}
