@@ -18,8 +18,8 @@ use std::process::ExitCode;
 use clap::{Args, CommandFactory, Parser, Subcommand};
 use goatq_cli::exit::format_error_chain;
 use goatq_cli::{
-    acl, backup, cluster, connect, execute, group, mirror, output, profile, queue, quota, role, running_config, schema,
-    signals, team, topic, transaction, user, whoami,
+    acl, backup, cluster, connect, execute, group, guardrail, mirror, output, profile, queue, quota, role,
+    running_config, schema, signals, team, topic, transaction, user, whoami,
 };
 
 /// A log broker that speaks the Kafka protocol.
@@ -91,6 +91,9 @@ enum Command {
     /// Manage client quotas.
     #[command(alias = "quotas")]
     Quota(connect::Remote<quota::QuotaCommand>),
+    /// Bound the replicas, partitions and retention of the topics that users create.
+    #[command(alias = "guardrails")]
+    Guardrail(Box<connect::Remote<guardrail::GuardrailCommand>>),
     /// List, describe and abort transactions.
     #[command(aliases = ["transactions", "txn"])]
     Transaction(connect::Remote<transaction::TransactionCommand>),
@@ -202,6 +205,7 @@ pub fn main(commit: Option<&'static str>) -> ExitCode {
         Some(Command::Whoami(command)) => command.run(),
         Some(Command::Backup(arguments)) => backup::run(&arguments),
         Some(Command::Mirror(remote)) => execute::mirror(&remote),
+        Some(Command::Guardrail(remote)) => execute::guardrail(&remote),
         Some(Command::Quota(remote)) => execute::quota(&remote),
         Some(Command::Transaction(remote)) => execute::transaction(&remote),
         Some(Command::Profile(remote)) => remote.run_locally(profile::run),

@@ -62,6 +62,7 @@ mod forks;
 mod format;
 mod formation;
 mod full_brokers;
+mod guarded;
 mod handover;
 mod identity;
 mod leader;

@@ -9,7 +9,8 @@ use crate::image::{Acl, ConfigKind, ConfigResource, MetadataImage, TopicImage};
 use crate::record::{DelegationTokenRecord, MetadataRecord};
 
 /// The topics without which groups, transactions and the schema registry do not work.
-const INTERNAL_TOPICS: [&str; 4] = ["__consumer_offsets", "__transaction_state", "__share_group_state", "_schemas"];
+pub(crate) const INTERNAL_TOPICS: [&str; 4] =
+    ["__consumer_offsets", "__transaction_state", "__share_group_state", "_schemas"];
 /// The memory of a topic, partition, ACL, configured resource or token, with its index entries but without its strings.
 const ITEM_BYTES: usize = 512;
 /// The memory of a string beyond its text.

@@ -220,6 +220,16 @@ pub trait ConfigValidator: Send + Sync + fmt::Debug {
         Capacity::UNLIMITED
     }
 
+    /// Returns `errors.deadletterqueue.topic.name.prefix`.
+    fn dead_letter_prefix(&self) -> String {
+        guardrails::DEAD_LETTER_PREFIX.to_owned()
+    }
+
+    /// Whether a topic with these configs inherits no retention, because it keeps dead letters.
+    fn keeps_dead_letters(&self, _image: &MetadataImage, _topic: &str, _configs: &BTreeMap<String, String>) -> bool {
+        false
+    }
+
     /// Returns the value that APPEND and SUBTRACT start from when a list config has no dynamic value. Returns `None` if
     /// the key is unknown or not a list.
     fn list_base(&self, resource: &ConfigResource, key: &str) -> Option<String>;

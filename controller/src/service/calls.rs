@@ -20,7 +20,7 @@ use goatq_metadata::{
         directories::AssignDirectories,
         elect_leaders::{ElectLeaders, ElectLongest},
         features::UpdateFeatures,
-        guardrails::ChangeGuardrails,
+        guardrails::{ChangeGuardrails, Guarded},
         log_starts::RecordLogStarts,
         losses::ReportLosses,
         mirrors::{ChangeMirror, CreateMirror},
@@ -170,7 +170,7 @@ pub(crate) fn is_beacon(name: &str) -> bool {
 }
 
 macro_rules! calls {
-    ($($command:ident),*; $($other:ident),*) => {
+    ($($command:ident),*; $($guarded:ident),*; $($other:ident),*) => {
         $(impl LeaderRequest for $command {
             const NAME: &'static str = stringify!($command);
             type Answer = <$command as Command>::Response;
@@ -193,6 +193,7 @@ macro_rules! calls {
                 AlterPartition::NAME => handle_json::<AfterDrain<AlterPartition>>(controller, &call.body).await,
                 BrokerHeartbeat::NAME => handle_json::<AfterDrain<BrokerHeartbeat>>(controller, &call.body).await,
                 $(<$command as LeaderRequest>::NAME => handle_json::<$command>(controller, &call.body).await,)*
+                $(<$guarded as LeaderRequest>::NAME => handle_json::<Guarded<$guarded>>(controller, &call.body).await,)*
                 $(<$other as LeaderRequest>::NAME => handle_json::<$other>(controller, &call.body).await,)*
                 #[cfg(feature = "planted")]
                 <super::stale_controller::Decree as LeaderRequest>::NAME => {
@@ -205,14 +206,15 @@ macro_rules! calls {
 }
 
 calls! {
-    HideTopics, PurgeTopics, UndeleteWithGrace,
+    HideTopics, PurgeTopics,
     ChangeRemoteLog, RecordLogStarts, RemoveRemoteLogs, SwapStoreAnnotation,
     AlterToken, CreateToken, RemoveExpiredTokens, RecordBackup,
-    ConfigureWithOwner, SetMirrorOwner, SwapSqsValue,
+    SetMirrorOwner, SwapSqsValue,
     ChangeGuardrails, ChangeMirror, CreateMirror,
     AllocateProducerIds, AssignDirectories, ChangeBroker, CreateAcls,
     DeleteAcls, EndMemberships, DeleteTopics, ElectLongest, ReportLosses, UnregisterBroker;
-    AlterConfigs, IncrementalAlterConfigs, CompareClock, CreatePartitions, CreateTopics, DescribeUsage, ReadSnapshot,
+    AlterConfigs, ConfigureWithOwner, CreatePartitions, CreateTopics, IncrementalAlterConfigs, UndeleteWithGrace;
+    CompareClock, DescribeUsage, ReadSnapshot,
     AlterPartitionReassignments, BeginHandover, ConfirmSyncs, ElectLeaders, BrokerReport,
     AddVoter, Announce, Describe, DescribeFormat, ForgetNode, LogDiverged, ProbeLog,
     Identify, ReportSettings,

@@ -2,13 +2,14 @@
 
 use goatq_metadata::decide::{
     Command, Context, Decision,
-    configs::{AlterConfigs, AlterConfigsResponse, ConfigCommand, IncrementalAlterConfigs},
+    configs::{AlterConfigsResponse, ConfigCommand},
+    guardrails::{Judge, Judged},
 };
 
-use super::{Controller, SubmitError, calls::LeaderRequest};
+use super::Controller;
 
 #[derive(Clone)]
-struct WithQuorum<C> {
+pub(super) struct WithQuorum<C> {
     command: C,
     quorum: Vec<i32>,
 }
@@ -17,31 +18,19 @@ impl<C: ConfigCommand> Command for WithQuorum<C> {
     type Response = AlterConfigsResponse;
 
     fn decide(self, cx: &mut Context<'_>) -> Decision<AlterConfigsResponse> {
-        self.command.decide_with(cx, &self.quorum)
+        self.decide_before(&mut Judge::exempt(), cx)
+    }
+}
+
+impl<C: ConfigCommand> Judged for WithQuorum<C> {
+    fn decide_before(self, judge: &mut Judge<'_>, cx: &mut Context<'_>) -> Decision<AlterConfigsResponse> {
+        self.command.decide_with(judge, cx, &self.quorum)
     }
 }
 
 impl Controller {
-    fn with_quorum<C>(&self, command: C) -> WithQuorum<C> {
+    pub(super) fn with_quorum<C>(&self, command: C) -> WithQuorum<C> {
         let status = self.status();
         WithQuorum { command, quorum: status.voters.into_keys().chain(status.learners.into_keys()).collect() }
-    }
-}
-
-impl LeaderRequest for AlterConfigs {
-    const NAME: &'static str = "AlterConfigs";
-    type Answer = AlterConfigsResponse;
-
-    async fn answer(self, controller: &Controller) -> Result<Self::Answer, SubmitError> {
-        controller.submit_here(controller.with_quorum(self)).await
-    }
-}
-
-impl LeaderRequest for IncrementalAlterConfigs {
-    const NAME: &'static str = "IncrementalAlterConfigs";
-    type Answer = AlterConfigsResponse;
-
-    async fn answer(self, controller: &Controller) -> Result<Self::Answer, SubmitError> {
-        controller.submit_here(controller.with_quorum(self)).await
     }
 }

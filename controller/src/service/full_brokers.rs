@@ -4,12 +4,12 @@
 //! and gets a replica only if its rack has no other broker.
 
 use goatq_metadata::{
-    decide::{Command, Context, Decision, partitions::CreatePartitions, topics::CreateTopics},
+    decide::{Command, Context, Decision},
     record::BrokerChangeRecord,
     replay::replay,
 };
 
-use super::{Controller, SubmitError, calls::LeaderRequest};
+use super::{Controller, SubmitError};
 
 #[derive(Clone)]
 struct AvoidingFull<C> {
@@ -37,28 +37,12 @@ impl<C: Command> Command for AvoidingFull<C> {
 
 impl Controller {
     /// Submits a command that places replicas. An assignment by hand may name a full broker.
-    async fn submit_placing<C: Command>(&self, command: C, is_automatic: bool) -> Result<C::Response, SubmitError> {
+    pub(super) async fn submit_placing<C: Command>(
+        &self,
+        command: C,
+        is_automatic: bool,
+    ) -> Result<C::Response, SubmitError> {
         let full = if is_automatic { self.running.reports.lock().full_brokers() } else { Vec::new() };
         self.submit_here(AvoidingFull { command, full }).await
-    }
-}
-
-impl LeaderRequest for CreateTopics {
-    const NAME: &'static str = "CreateTopics";
-    type Answer = <Self as Command>::Response;
-
-    async fn answer(self, controller: &Controller) -> Result<Self::Answer, SubmitError> {
-        let is_automatic = self.topics.iter().all(|topic| topic.assignments.is_empty());
-        controller.submit_placing(self, is_automatic).await
-    }
-}
-
-impl LeaderRequest for CreatePartitions {
-    const NAME: &'static str = "CreatePartitions";
-    type Answer = <Self as Command>::Response;
-
-    async fn answer(self, controller: &Controller) -> Result<Self::Answer, SubmitError> {
-        let is_automatic = self.topics.iter().all(|topic| topic.assignments.is_none());
-        controller.submit_placing(self, is_automatic).await
     }
 }

@@ -47,7 +47,7 @@ fn error_code(error: &CreatePartitionsError) -> ErrorCode {
         CreatePartitionsError::Duplicate => ErrorCode::InvalidRequest,
         CreatePartitionsError::Assignment(_) => ErrorCode::InvalidReplicaAssignment,
         CreatePartitionsError::ReplicationFactor(_) => ErrorCode::InvalidReplicationFactor,
-        CreatePartitionsError::TooManyPartitions => ErrorCode::PolicyViolation,
+        CreatePartitionsError::TooManyPartitions | CreatePartitionsError::Guardrail(_) => ErrorCode::PolicyViolation,
     }
 }
 
@@ -82,7 +82,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: CreatePartitionsRequest
     });
     let command = CreatePartitions { topics: topics.collect(), validate_only: request.validate_only };
     let code = |error: CreatePartitionsError| (error_code(&error), error.to_string().into());
-    let mut results: Vec<_> = match submit(cx, command, request.timeout_ms).await {
+    let mut results: Vec<_> = match submit(cx, cx.guarded(command), request.timeout_ms).await {
         Ok(response) => {
             response.topics.into_iter().map(|(name, outcome)| result(name, outcome.err().map(code))).collect()
         }

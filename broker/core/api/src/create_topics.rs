@@ -115,7 +115,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: CreateTopicsRequest) ->
     let names: Vec<_> = allowed.iter().map(|topic| topic.name.clone()).collect();
     let topics = allowed.into_iter().map(|topic| new_topic(topic, default_factor)).collect();
     let command = CreateTopics { topics, validate_only: request.validate_only };
-    let mut topics: Vec<_> = match submit(cx, command, request.timeout_ms).await {
+    let mut topics: Vec<_> = match submit(cx, cx.guarded(command), request.timeout_ms).await {
         Ok(response) => response
             .topics
             .into_iter()

@@ -50,6 +50,7 @@ mod fetch_ahead;
 pub(crate) mod find_coordinator;
 pub mod forward;
 pub(crate) mod get_telemetry_subscriptions;
+mod guardrails;
 pub(crate) mod heartbeat;
 pub(crate) mod incremental_alter_configs;
 pub(crate) mod init_producer_id;

@@ -9,7 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytestring::ByteString;
+use goatq_cluster::auto_create::AutoCreateError;
 use goatq_config::internal_topic::InternalTopic;
+use goatq_metadata::decide::topics::CreateTopicError;
 use goatq_metadata::image::{AclOperation, BrokerImage, MetadataImage, PartitionImage, TopicImage};
 use goatq_metadata::topic_name;
 use goatq_protocol::message::metadata::{
@@ -18,6 +20,7 @@ use goatq_protocol::message::metadata::{
 };
 use goatq_protocol::{ApiKey, ErrorCode, Uuid};
 use goatq_runtime::telemetry::health::Phase;
+use goatq_runtime::telemetry::log_limiter::log_limited;
 use tokio::time::{Instant, timeout};
 
 use super::RequestContext;
@@ -197,7 +200,7 @@ async fn find_by_name(cx: &RequestContext, name: ByteString, create_by: Option<I
         let create = async {
             match InternalTopic::from_name(&name) {
                 Some(topic) => cx.node.auto_create.internal(topic).await,
-                None => cx.node.auto_create.topic(&name).await,
+                None => cx.node.auto_create.topic(&name, cx.is_bound_by_guardrails()).await,
             }
         };
         match tokio::time::timeout_at(deadline, create).await {
@@ -211,7 +214,13 @@ async fn find_by_name(cx: &RequestContext, name: ByteString, create_by: Option<I
                 }
                 ErrorCode::LeaderNotAvailable
             }
-            Ok(Err(error)) => auto_create_code(&error),
+            Ok(Err(error)) => {
+                // The response has no room for the message.
+                if let AutoCreateError::Refused(CreateTopicError::Guardrail(violation)) = &error {
+                    log_limited!(cx.node.log_limiter, warn, %violation, "refused to auto-create a topic");
+                }
+                auto_create_code(&error)
+            }
         }
     } else {
         ErrorCode::UnknownTopicOrPartition

@@ -225,6 +225,7 @@ pub(super) fn private(api: PrivateApi) -> Handler {
         PrivateApi::SchemaRegistry => |cx, body| Started::Alone(super::schema_registry::handle(cx, body).boxed()),
         PrivateApi::SchemaLeader => |cx, body| Started::Running(super::schema_leader::handle(cx, body).boxed()),
         PrivateApi::AccessKeys => |cx, body| Started::Alone(super::access_keys::handle(cx, body).boxed()),
+        PrivateApi::Guardrails => |cx, body| Started::Alone(super::guardrails::handle(cx, body).boxed()),
         PrivateApi::QueueMessages => |cx, body| Started::Alone(super::queue_messages::handle(cx, body).boxed()),
         PrivateApi::Access => |cx, body| Started::Alone(super::access::handle(cx, body).boxed()),
         PrivateApi::Scrub => |cx, body| Started::Alone(super::scrub::handle(cx, body).boxed()),

@@ -97,7 +97,7 @@ async fn undelete(cx: &RequestContext, request: UndeleteRequest) -> Result<(), W
     let command = UndeleteTopic { deletion: (&deletion).into(), name: name.clone(), force };
     let now_ms = cx.node.clock.wall_ms();
     let grace_ms = cx.node.config.undelete_grace_ms();
-    let result = submit(cx, UndeleteWithGrace { undelete: command, now_ms, grace_ms }, 0).await?;
+    let result = submit(cx, cx.guarded(UndeleteWithGrace { undelete: command, now_ms, grace_ms }), 0).await?;
     result.map_err(|error| wire_error(&error))?;
     cx.log_change("undeleted topic", name, format_args!("id={topic_id} deleted_as={} force={force}", deletion.name()));
     Ok(())
@@ -155,7 +155,7 @@ fn wire_error(error: &UndeleteError) -> WireError {
         UndeleteError::Name(CreateTopicError::Exists(_)) => ErrorCode::TopicAlreadyExists,
         UndeleteError::Name(_) | UndeleteError::Internal => ErrorCode::InvalidTopicException,
         UndeleteError::Offline(_) => ErrorCode::LeaderNotAvailable,
-        UndeleteError::Incomplete(_) => ErrorCode::PolicyViolation,
+        UndeleteError::Incomplete(_) | UndeleteError::Guardrail(_) => ErrorCode::PolicyViolation,
     };
     (code, error.to_string().into())
 }

@@ -10,6 +10,7 @@ use goatq_config::{BrokerConfig, LiveConfig, schemas};
 use goatq_controller::Controller;
 use goatq_metadata::SubmitError;
 use goatq_metadata::decide::configs::ConfigPair;
+use goatq_metadata::decide::guardrails::Guarded;
 use goatq_metadata::decide::settings::{MIN_ISR, UNSET};
 use goatq_metadata::decide::topics::{CreateTopicError, CreateTopics, NewTopic};
 use goatq_metadata::image::MetadataImage;
@@ -156,18 +157,23 @@ impl AutoCreate {
 
     /// Creates a client's topic with the broker defaults, unless it exists. Waits until its partitions are open, so
     /// that the client's next request finds them. The caller must check `auto.create.topics.enable` and the request's
-    /// own flag.
+    /// own flag. `is_bound` says whether guardrails bind the client.
     ///
     /// # Errors
     /// See [`AutoCreateError`]; `api/create_topics` maps it to error codes.
-    pub async fn topic(&self, name: &str) -> Result<Uuid, AutoCreateError> {
+    pub async fn topic(&self, name: &str, is_bound: bool) -> Result<Uuid, AutoCreateError> {
         // Without these configs, a queue that still names the topic would ignore delays.
         let has_queue = registry::all(&self.controller.image()).any(|(_, topic)| topic == name);
-        self.topic_with(name, if has_queue { &registry::NEW_TOPIC_CONFIGS } else { &[] }).await
+        self.topic_with(name, if has_queue { &registry::NEW_TOPIC_CONFIGS } else { &[] }, is_bound).await
     }
 
     /// Like [`Self::topic`], with config overrides.
-    pub async fn topic_with(&self, name: &str, configs: &[(&str, &str)]) -> Result<Uuid, AutoCreateError> {
+    pub async fn topic_with(
+        &self,
+        name: &str,
+        configs: &[(&str, &str)],
+        is_bound: bool,
+    ) -> Result<Uuid, AutoCreateError> {
         let config = self.config.current();
         let image = self.controller.image();
         // -1 selects the controller's default (KIP-1211).
@@ -178,7 +184,7 @@ impl AutoCreate {
             configs: configs.iter().map(|&(key, value)| (key.into(), text(value))).collect(),
             ..NewTopic::named(name.to_owned())
         };
-        self.create(&image, topic).await
+        self.create(&image, topic, is_bound).await
     }
 
     /// Creates an internal topic from its own config keys, unless it exists, and waits as [`Self::topic`] does.
@@ -188,7 +194,7 @@ impl AutoCreate {
     pub async fn internal(&self, topic: InternalTopic) -> Result<Uuid, AutoCreateError> {
         let config = self.config.current();
         let image = self.controller.image();
-        let created = self.create(&image, new_internal_topic(topic, &config, &image)).await;
+        let created = self.create(&image, new_internal_topic(topic, &config, &image), false).await;
         let reason = created.as_ref().err().map(ToString::to_string);
         let mut last_error = self.last_error.lock();
         if let Some(reason) = reason.as_ref().filter(|_| *last_error != reason) {
@@ -218,17 +224,18 @@ impl AutoCreate {
         ];
         let min_isr = min_isr_config(&image, 2, if replication_factor >= 3 { 2 } else { 1 });
         let configs = configs.into_iter().map(|(key, value)| (key.into(), text(value))).chain(min_isr).collect();
-        self.create(&image, NewTopic { partitions: 1, replication_factor, configs, ..NewTopic::named(schemas::TOPIC) })
-            .await
+        let topic = NewTopic { partitions: 1, replication_factor, configs, ..NewTopic::named(schemas::TOPIC) };
+        self.create(&image, topic, false).await
     }
 
-    async fn create(&self, image: &MetadataImage, topic: NewTopic) -> Result<Uuid, AutoCreateError> {
+    async fn create(&self, image: &MetadataImage, topic: NewTopic, is_bound: bool) -> Result<Uuid, AutoCreateError> {
         let name = topic.name.clone();
         if let Some(existing) = image.topics.by_name(&name) {
             let id = existing.id;
             return self.until_open(image.applied_index).await.map(|()| id);
         }
-        let response = self.controller.submit(CreateTopics { topics: vec![topic], validate_only: false }).await?;
+        let command = CreateTopics { topics: vec![topic], validate_only: false };
+        let response = self.controller.submit(Guarded { command, is_bound }).await?;
         let created = response.topics.into_iter().next().map(|(_, result)| result);
         // A concurrent request may have created the same topic.
         let image = self.controller.image();

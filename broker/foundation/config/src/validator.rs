@@ -215,6 +215,14 @@ impl ConfigValidator for TableValidator {
         self.config.with_layers(|layers| queue::validate(resource.kind, values, layers)).map_err(InvalidConfig)
     }
 
+    fn dead_letter_prefix(&self) -> String {
+        self.config.with_layers(queue::DeadLetterPolicy::build).name_prefix
+    }
+
+    fn keeps_dead_letters(&self, image: &MetadataImage, topic: &str, configs: &BTreeMap<String, String>) -> bool {
+        self.config.keeps_dead_letters(image, topic, Some(configs))
+    }
+
     fn capacity(&self) -> Capacity {
         let configured = |key| self.config.with_layers(|layers| layers.get::<usize>(key).ok());
         let memory = usize::try_from(self.config.machine().memory).unwrap_or(usize::MAX);

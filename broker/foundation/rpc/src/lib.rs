@@ -11,6 +11,7 @@ pub mod describe_queues;
 pub mod describe_tiering;
 pub mod fetch_ahead;
 pub mod forward;
+pub mod guardrails;
 pub mod inventory;
 pub mod list_share_partitions;
 pub mod mirror;
@@ -61,6 +62,7 @@ private_apis! {
     ReadReplica => read_replica;
     Scrub => scrub;
     Access => access;
+    Guardrails => guardrails;
 }
 
 impl PrivateApi {

@@ -4,6 +4,7 @@ mod acls;
 mod balancer;
 mod dead_letters;
 mod defaults;
+mod guardrails;
 pub mod integrity;
 mod nodes;
 mod passwords;
@@ -36,7 +37,7 @@ use super::topics::Topic;
 use super::{Admin, AdminError, ErrorKind, Result, Target, check, single};
 
 /// The values of [`Finding::check`].
-pub const CHECKS: [&str; 25] = [
+pub const CHECKS: [&str; 26] = [
     "quorum",
     "brokers",
     "addresses",
@@ -46,6 +47,7 @@ pub const CHECKS: [&str; 25] = [
     "racks",
     balancer::CHECK,
     "topic-configs",
+    guardrails::CHECK,
     "settings",
     "queues",
     dead_letters::CHECK,
@@ -167,6 +169,8 @@ impl Admin {
             findings.extend(integrity::findings(&scrubbers));
             findings.extend(integrity::schedules(&scrubbers));
             findings.extend(integrity::revivals(&scrubbers));
+            let rules = async { Ok(guardrails::findings(&self.guardrails().await?)) };
+            findings.extend(attempt(guardrails::CHECK, rules).await);
             findings.extend(self.check_retention(&serving).await);
             findings.extend(attempt("settings", self.check_defaults(&survey)).await);
             findings.extend(passwords::finding(&survey));

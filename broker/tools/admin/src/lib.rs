@@ -19,6 +19,7 @@ pub mod elections;
 mod error;
 mod format;
 pub mod groups;
+pub mod guardrails;
 pub mod membership;
 mod mirrors;
 pub mod offsets;

@@ -6,12 +6,14 @@
 mod acls;
 pub mod configs;
 mod deletions;
+mod guardrails;
 mod moves;
 mod roles;
 mod teams;
 
 use std::time::Duration;
 
+use goatq_metadata::decide::guardrails::ChangeGuardrails;
 use serde::Serialize;
 
 use super::acls::Acl;
@@ -44,6 +46,7 @@ enum Step {
     Reassign(String, Vec<(i32, Option<Vec<i32>>)>),
     CreateAcls(Vec<Acl>),
     DeleteAcls(Vec<Acl>),
+    ChangeGuardrails(ChangeGuardrails),
     DeleteTopic(String),
     DeleteUser(String),
 }
@@ -56,6 +59,7 @@ impl Plan {
                 Step::Reassign(topic, targets) => admin.reassign(topic, targets).await?,
                 Step::CreateAcls(acls) => admin.create_acls(acls).await?,
                 Step::DeleteAcls(acls) => admin.delete_acls(acls).await?,
+                Step::ChangeGuardrails(change) => admin.change_guardrails(change, false).await.map(drop)?,
                 Step::DeleteTopic(name) => admin.delete_topic(name).await?,
                 Step::DeleteUser(name) => admin.delete_user(name).await?,
             }
@@ -79,7 +83,7 @@ fn invalid(message: impl Into<String>) -> AdminError {
 }
 
 /// Formats milliseconds in the largest unit that divides them, as in `3 days`.
-fn span(ms: i64) -> String {
+pub(crate) fn span(ms: i64) -> String {
     let units = [(86_400_000, "day"), (3_600_000, "hour"), (60_000, "minute"), (1_000, "second")];
     let (length, unit) = units.into_iter().find(|(length, _)| ms > 0 && ms % length == 0).unwrap_or((1, "millisecond"));
     super::count(ms / length, unit)

@@ -15,6 +15,10 @@ pub fn group(remote: &Remote<crate::group::GroupCommand>) -> anyhow::Result<Exit
     remote.run(crate::group::run)
 }
 
+pub fn guardrail(remote: &Remote<crate::guardrail::GuardrailCommand>) -> anyhow::Result<ExitCode> {
+    remote.run(crate::guardrail::run)
+}
+
 pub fn mirror(remote: &Remote<crate::mirror::MirrorCommand>) -> anyhow::Result<ExitCode> {
     remote.run(crate::mirror::run)
 }

@@ -10,6 +10,7 @@ pub mod connect;
 pub mod execute;
 pub mod exit;
 pub mod group;
+pub mod guardrail;
 pub mod mirror;
 mod names;
 pub mod parse;

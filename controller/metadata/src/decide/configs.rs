@@ -9,6 +9,7 @@ use std::{
 use bytestring::ByteString;
 use serde::{Deserialize, Serialize};
 
+use super::guardrails::{Judge, Violation};
 use super::{Command, Context, Decision, InvalidConfig, MAX_CONFIGS_PER_REQUEST, MIN_INSYNC_REPLICAS};
 use crate::{
     durability::CommitPolicy,
@@ -116,6 +117,9 @@ pub enum AlterConfigError {
     /// More changes than one request may make.
     #[error("A request may make at most {MAX_CONFIGS_PER_REQUEST} configuration changes.")]
     TooMany,
+    /// The topic would break its guardrail.
+    #[error(transparent)]
+    Guardrail(#[from] Violation),
 }
 
 /// One result per distinct resource, in request order.
@@ -126,22 +130,22 @@ pub struct AlterConfigsResponse {
 }
 
 /// A command that changes configs.
-pub trait ConfigCommand: Command {
+pub trait ConfigCommand: Command<Response = AlterConfigsResponse> {
     /// Decides the command. Besides registered brokers, it may configure the nodes in `quorum`.
-    fn decide_with(self, cx: &Context<'_>, quorum: &[i32]) -> Decision<AlterConfigsResponse>;
+    fn decide_with(self, judge: &mut Judge<'_>, cx: &Context<'_>, quorum: &[i32]) -> Decision<AlterConfigsResponse>;
 }
 
 impl Command for AlterConfigs {
     type Response = AlterConfigsResponse;
 
     fn decide(self, cx: &mut Context<'_>) -> Decision<AlterConfigsResponse> {
-        self.decide_with(cx, &[])
+        self.decide_with(&mut Judge::exempt(), cx, &[])
     }
 }
 
 impl ConfigCommand for AlterConfigs {
-    fn decide_with(self, cx: &Context<'_>, quorum: &[i32]) -> Decision<AlterConfigsResponse> {
-        decide_each(self.resources, self.validate_only, cx, quorum, |cx, resource, values| {
+    fn decide_with(self, judge: &mut Judge<'_>, cx: &Context<'_>, quorum: &[i32]) -> Decision<AlterConfigsResponse> {
+        decide_each(self.resources, self.validate_only, judge, cx, quorum, |cx, resource, values| {
             let keys = values.iter().map(|(key, _)| key);
             check_unique(keys)?;
             let mut after = BTreeMap::new();
@@ -159,13 +163,13 @@ impl Command for IncrementalAlterConfigs {
     type Response = AlterConfigsResponse;
 
     fn decide(self, cx: &mut Context<'_>) -> Decision<AlterConfigsResponse> {
-        self.decide_with(cx, &[])
+        self.decide_with(&mut Judge::exempt(), cx, &[])
     }
 }
 
 impl ConfigCommand for IncrementalAlterConfigs {
-    fn decide_with(self, cx: &Context<'_>, quorum: &[i32]) -> Decision<AlterConfigsResponse> {
-        decide_each(self.resources, self.validate_only, cx, quorum, |cx, resource, changes| {
+    fn decide_with(self, judge: &mut Judge<'_>, cx: &Context<'_>, quorum: &[i32]) -> Decision<AlterConfigsResponse> {
+        decide_each(self.resources, self.validate_only, judge, cx, quorum, |cx, resource, changes| {
             check_unique(changes.iter().map(|change| &change.key))?;
             let mut after = cx.image.config(resource).cloned().unwrap_or_default();
             if resource.kind == ConfigKind::ScramUser && !changes.is_empty() {
@@ -196,6 +200,7 @@ pub fn keep_credential(mechanism: &str) -> ConfigChange {
 fn decide_each<C>(
     resources: Vec<(ConfigResource, Vec<C>)>,
     validate_only: bool,
+    judge: &mut Judge<'_>,
     cx: &Context<'_>,
     quorum: &[i32],
     after: impl Fn(&Context<'_>, &ConfigResource, &[C]) -> Result<BTreeMap<String, String>, AlterConfigError>,
@@ -213,6 +218,13 @@ fn decide_each<C>(
             Some(_) => Err(AlterConfigError::DuplicateResource),
         };
         let decided = decided.and_then(|after| {
+            if resource.kind == ConfigKind::Topic
+                && let Some(topic) = cx.image.topics.by_name(&resource.name)
+            {
+                let name = &resource.name;
+                judge
+                    .admit(name, |it| (Some(it.shape_of(topic, name, None)), it.shape_of(topic, name, Some(&after))))?;
+            }
             let mut new = difference(cx, &resource, &after);
             new.extend(super::remote::on_config_change(cx.image, &resource, &after)?);
             match records.len() + new.len() > MAX_CONFIGS_PER_REQUEST {

@@ -1,9 +1,21 @@
 //! Guardrails: an administrator's rules for the topics that users create and change.
+//!
+//! - This file stores the rules.
+//! - `shape.rs` measures a topic's effective values against a rule.
+//! - `judge.rs` finds a topic's rule, and refuses the changes of a [`Guarded`] command that make a topic worse.
+//! - `report.rs` finds the existing topics that break their rule.
+
+mod judge;
+mod report;
+mod shape;
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::judge::{Guarded, Judge, Judged, Rules, Violation};
+pub use self::report::{Breach, RuleStatus};
+pub(super) use self::shape::Shape;
 use super::subjects::GUARDRAILS;
 use super::{Command, Context, Decision};
 use crate::durability::Durability;
@@ -13,8 +25,8 @@ use crate::topic_name;
 
 /// The most rules of a cluster. Each decision on a topic reads them all.
 pub const MAX_GUARDRAILS: usize = 1_000;
-/// A topic `dlq.NAME` follows the rule for `NAME`.
-const DEAD_LETTER_PREFIX: &str = "dlq.";
+/// The default of `errors.deadletterqueue.topic.name.prefix`. A topic `dlq.NAME` follows the rule for `NAME`.
+pub(super) const DEAD_LETTER_PREFIX: &str = "dlq.";
 
 /// The rule for the topics with a prefix.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,6 +60,11 @@ impl MetadataImage {
     pub fn guardrails(&self) -> Vec<Guardrail> {
         GUARDRAILS.readable(self).map(|(prefix, bounds)| Guardrail { prefix, bounds }).collect()
     }
+}
+
+/// Names the rule with a prefix, as in `the guardrail for pay.*`.
+pub fn rule_name(prefix: &str) -> String {
+    if prefix.is_empty() { "the default guardrail".to_owned() } else { format!("the guardrail for {prefix}*") }
 }
 
 impl Guardrail {

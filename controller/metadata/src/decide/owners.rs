@@ -6,7 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::configs::{AlterConfigs, AlterConfigsResponse, IncrementalAlterConfigs};
+use super::configs::{AlterConfigs, AlterConfigsResponse, ConfigCommand, IncrementalAlterConfigs};
+use super::guardrails::{Judge, Judged};
 use super::subjects::{DEAD_LETTER_OWNER, MIRROR_OWNER};
 use super::{Command, Context, Decision};
 use crate::image::ConfigKind;
@@ -43,9 +44,15 @@ impl Command for ConfigureWithOwner {
     type Response = AlterConfigsResponse;
 
     fn decide(self, cx: &mut Context<'_>) -> Decision<AlterConfigsResponse> {
+        self.decide_before(&mut Judge::exempt(), cx)
+    }
+}
+
+impl Judged for ConfigureWithOwner {
+    fn decide_before(self, judge: &mut Judge<'_>, cx: &mut Context<'_>) -> Decision<AlterConfigsResponse> {
         let (validate_only, mut decision) = match self.update {
-            ConfigUpdate::Replace(command) => (command.validate_only, command.decide(cx)),
-            ConfigUpdate::Change(command) => (command.validate_only, command.decide(cx)),
+            ConfigUpdate::Replace(command) => (command.validate_only, command.decide_with(judge, cx, &[])),
+            ConfigUpdate::Change(command) => (command.validate_only, command.decide_with(judge, cx, &[])),
         };
         if validate_only {
             return decision;

@@ -6,6 +6,7 @@ use bytestring::ByteString;
 use goatq_protocol::Uuid;
 use serde::{Deserialize, Serialize};
 
+use super::guardrails::{Judge, Judged, Violation};
 use super::{Command, Context, Decision, MAX_PARTITIONS_PER_REQUEST};
 use crate::{
     image::MetadataImage,
@@ -64,6 +65,9 @@ pub enum CreatePartitionsError {
     /// The request exceeds the partition limit.
     #[error("A request may create at most {MAX_PARTITIONS_PER_REQUEST} partitions.")]
     TooManyPartitions,
+    /// The topic would break its guardrail.
+    #[error(transparent)]
+    Guardrail(#[from] Violation),
 }
 
 /// One result per distinct topic, in request order.
@@ -77,6 +81,12 @@ impl Command for CreatePartitions {
     type Response = CreatePartitionsResponse;
 
     fn decide(self, cx: &mut Context<'_>) -> Decision<CreatePartitionsResponse> {
+        self.decide_before(&mut Judge::exempt(), cx)
+    }
+}
+
+impl Judged for CreatePartitions {
+    fn decide_before(self, judge: &mut Judge<'_>, cx: &mut Context<'_>) -> Decision<CreatePartitionsResponse> {
         let mut occurrences: BTreeMap<ByteString, usize> = BTreeMap::new();
         for topic in &self.topics {
             *occurrences.entry(topic.name.clone()).or_default() += 1;
@@ -87,7 +97,7 @@ impl Command for CreatePartitions {
         for topic in self.topics {
             let added = match occurrences.remove(&topic.name) {
                 None => continue,
-                Some(1) => add(&topic, cx, remaining),
+                Some(1) => add(&topic, cx, remaining, judge),
                 Some(_) => Err(CreatePartitionsError::Duplicate),
             };
             let result = added.map(|added| {
@@ -107,6 +117,7 @@ fn add(
     topic: &MorePartitions,
     cx: &mut Context<'_>,
     remaining: usize,
+    judge: &mut Judge<'_>,
 ) -> Result<Vec<PartitionRecord>, CreatePartitionsError> {
     let existing = cx.image.topics.by_name(&topic.name).ok_or(CreatePartitionsError::UnknownTopic)?;
     let current = existing.partition_count();
@@ -140,10 +151,17 @@ fn add(
         }
     };
     let min_insync = cx.policy(&topic.name).min_insync(factor);
-    (current..)
+    let records = (current..)
         .zip(replicas)
-        .map(|(partition, replicas)| Ok(new_partition(cx.image, (existing.id, partition), replicas, min_insync)?))
-        .collect()
+        .map(|(partition, replicas)| new_partition(cx.image, (existing.id, partition), replicas, min_insync))
+        .collect::<Result<_, _>>()?;
+    judge.admit(&topic.name, |rules| {
+        let before = rules.shape_of(existing, &topic.name, None);
+        let mut after = before;
+        after.partitions += added as u64;
+        (Some(before), after)
+    })?;
+    Ok(records)
 }
 
 /// Builds the record for a new partition. The live replicas form the ISR and the first of them leads. If they are fewer

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     Command, Context, Decision, InvalidConfig, MAX_CONFIGS_PER_REQUEST, MAX_PARTITIONS_PER_REQUEST,
     configs::{MAX_VALUE, config_record},
+    guardrails::{Judge, Judged, Violation},
     partitions::new_partition,
 };
 use crate::{
@@ -115,6 +116,9 @@ pub enum CreateTopicError {
     /// The request exceeds the partition limit.
     #[error("A request may create at most {MAX_PARTITIONS_PER_REQUEST} partitions.")]
     TooManyPartitions,
+    /// The topic would break its guardrail.
+    #[error(transparent)]
+    Guardrail(#[from] Violation),
 }
 
 /// One result per distinct topic name, in request order.
@@ -128,6 +132,12 @@ impl Command for CreateTopics {
     type Response = CreateTopicsResponse;
 
     fn decide(self, cx: &mut Context<'_>) -> Decision<CreateTopicsResponse> {
+        self.decide_before(&mut Judge::exempt(), cx)
+    }
+}
+
+impl Judged for CreateTopics {
+    fn decide_before(self, judge: &mut Judge<'_>, cx: &mut Context<'_>) -> Decision<CreateTopicsResponse> {
         let mut records = Vec::new();
         let mut topics = Vec::with_capacity(self.topics.len().min(1_000));
         if requested_partitions(&self.topics, cx.defaults.num_partitions) > MAX_PARTITIONS_PER_REQUEST {
@@ -143,7 +153,7 @@ impl Command for CreateTopics {
         for topic in self.topics {
             let result = match occurrences.remove(&topic.name) {
                 None => continue,
-                Some(1) => create(&topic, cx, &mut folded),
+                Some(1) => create(&topic, cx, &mut folded, judge),
                 Some(_) => Err(CreateTopicError::Duplicate),
             };
             let result = result.map(|(created, new_records)| {
@@ -179,6 +189,7 @@ fn create(
     topic: &NewTopic,
     cx: &mut Context<'_>,
     folded: &mut BTreeMap<ByteString, ByteString>,
+    judge: &mut Judge<'_>,
 ) -> Result<Created, CreateTopicError> {
     check_name(topic, cx, folded)?;
     let configs = checked_configs(topic, cx)?;
@@ -191,7 +202,8 @@ fn create(
         replication_factor: i16::try_from(factor).unwrap_or(i16::MAX),
         configs,
     };
-    let mut records = Vec::with_capacity(1 + created.configs.len() + replicas.len());
+    let count = replicas.len();
+    let mut records = Vec::with_capacity(1 + created.configs.len() + count);
     records.push(TopicRecord { name: topic.name.clone(), topic_id: id }.into());
     let resource = ConfigResource::topic(&*topic.name);
     records.extend(created.configs.iter().map(|(key, value)| config_record(&resource, key, Some(value))));
@@ -199,6 +211,7 @@ fn create(
     for (partition, replicas) in (0..).zip(replicas) {
         records.push(new_partition(cx.image, (id, partition), replicas, min_insync)?.into());
     }
+    judge.admit(&topic.name, |rules| (None, rules.new_shape(&topic.name, count, factor, &created.configs)))?;
     if let Some(name) = topic_name::fold(&topic.name) {
         folded.insert(name, topic.name.clone());
     }

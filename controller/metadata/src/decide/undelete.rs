@@ -10,6 +10,7 @@ use bytestring::ByteString;
 use goatq_protocol::Uuid;
 use serde::{Deserialize, Serialize};
 
+use super::guardrails::{Judge, Judged, Violation};
 use super::subjects::UNDELETE_GRACE;
 use super::topics::{CreateTopicError, DeleteTopics, DeleteTopicsResponse, NewTopic, check_name};
 use super::{Command, Context, Decision};
@@ -114,15 +115,27 @@ pub enum UndeleteError {
     /// Partitions may have lost records.
     #[error("Partitions {0:?} may have lost records since the deletion. Force the undelete to get what is left.")]
     Incomplete(Vec<i32>),
+    /// The topic would break its guardrail.
+    #[error(transparent)]
+    Guardrail(#[from] Violation),
 }
 
 impl Command for UndeleteTopic {
     type Response = Result<(), UndeleteError>;
 
     fn decide(self, cx: &mut Context<'_>) -> Decision<Self::Response> {
+        self.decide_before(&mut Judge::exempt(), cx)
+    }
+}
+
+impl Judged for UndeleteTopic {
+    fn decide_before(self, judge: &mut Judge<'_>, cx: &mut Context<'_>) -> Decision<Self::Response> {
         match self.deletion.find(cx.image) {
             Some((topic, deletion)) if topic.is_deleted() => {
-                let response = self.check(cx, topic, deletion);
+                // The topic is new to its name, so all of its faults count.
+                let response = self.check(cx, topic, deletion).and_then(|()| {
+                    Ok(judge.admit(&self.name, |rules| (None, rules.shape_of(topic, &self.name, None)))?)
+                });
                 let record = TopicDeletionRecord { current_name: self.name, ..deletion.clone() };
                 Decision { records: response.is_ok().then(|| record.into()).into_iter().collect(), response }
             }
@@ -163,9 +176,15 @@ impl Command for UndeleteWithGrace {
     type Response = Result<(), UndeleteError>;
 
     fn decide(self, cx: &mut Context<'_>) -> Decision<Self::Response> {
+        self.decide_before(&mut Judge::exempt(), cx)
+    }
+}
+
+impl Judged for UndeleteWithGrace {
+    fn decide_before(self, judge: &mut Judge<'_>, cx: &mut Context<'_>) -> Decision<Self::Response> {
         let image = cx.image;
         let topic_id = self.undelete.deletion.topic_id;
-        let mut decision = self.undelete.decide(cx);
+        let mut decision = self.undelete.decide_before(judge, cx);
         if !decision.records.is_empty() {
             let is_over = |id| grace_end(image, id) <= self.now_ms || image.topics.any_by_id(&id).is_none();
             decision.records.extend(UNDELETE_GRACE.remove_if(image, is_over));

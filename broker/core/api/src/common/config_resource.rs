@@ -131,7 +131,7 @@ fn alter_error(kind: ConfigKind, error: &AlterConfigError) -> WireError {
         AlterConfigError::Config(_) if matches!(kind, ConfigKind::Topic | ConfigKind::Group) => {
             ErrorCode::InvalidConfig
         }
-        AlterConfigError::TooMany => ErrorCode::PolicyViolation,
+        AlterConfigError::TooMany | AlterConfigError::Guardrail(_) => ErrorCode::PolicyViolation,
         AlterConfigError::NotANode(_)
         | AlterConfigError::NoName(_)
         | AlterConfigError::DuplicateResource

@@ -132,9 +132,12 @@ impl Claims {
         crate::access_keys::encrypt::passwords(cx, &mut update)?;
         let is_plain = !self.has_groups;
         match update {
-            ConfigUpdate::Replace(command) if is_plain => submit(cx, command, 0).await,
-            ConfigUpdate::Change(command) if is_plain => submit(cx, command, 0).await,
-            update => submit(cx, ConfigureWithOwner { update, claimed: self.claimed, owner: cx.as_owner() }, 0).await,
+            ConfigUpdate::Replace(command) if is_plain => submit(cx, cx.guarded(command), 0).await,
+            ConfigUpdate::Change(command) if is_plain => submit(cx, cx.guarded(command), 0).await,
+            update => {
+                let command = ConfigureWithOwner { update, claimed: self.claimed, owner: cx.as_owner() };
+                submit(cx, cx.guarded(command), 0).await
+            }
         }
     }
 }

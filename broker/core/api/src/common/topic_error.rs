@@ -18,7 +18,7 @@ pub(crate) fn create_error_code(error: &CreateTopicError) -> ErrorCode {
         CreateTopicError::ReplicationFactor(_) => ErrorCode::InvalidReplicationFactor,
         CreateTopicError::Assignment(_) => ErrorCode::InvalidReplicaAssignment,
         CreateTopicError::Config(_) => ErrorCode::InvalidConfig,
-        CreateTopicError::TooManyPartitions => ErrorCode::PolicyViolation,
+        CreateTopicError::TooManyPartitions | CreateTopicError::Guardrail(_) => ErrorCode::PolicyViolation,
     }
 }
 

@@ -275,6 +275,7 @@ const PATHS: &[Path] = &[
 /// The private requests and configs that neither send records to another place nor show their content.
 const NO_RECORDS: &str = "
     DescribeActivity DescribeTiering ListSharePartitions QueueState SchemaLeader SchemaRegistry Scrub TieredStore
+    Guardrails
 
     cleanup.policy compression.gzip.level compression.lz4.level compression.type compression.zstd.level
     delete.retention.ms durability file.delete.delay.ms flush.messages flush.ms follower.replication.throttled.replicas
