@@ -1,5 +1,7 @@
 //! Property tests: each response matches the effect of its records, and snapshots restore the image.
 
+mod guardrails;
+
 use std::collections::BTreeMap;
 
 use goatq_metadata::{

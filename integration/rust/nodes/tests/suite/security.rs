@@ -8,6 +8,7 @@ mod admin_log;
 mod audit;
 pub(crate) mod files;
 mod forwarding;
+mod guardrails;
 pub(crate) mod nodes;
 mod on_behalf;
 mod quotas;
