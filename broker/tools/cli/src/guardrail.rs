@@ -196,7 +196,7 @@ fn listing(guardrails: &Guardrails) -> String {
     let more = if unlisted > 0 { format!("... and {unlisted} more") } else { String::new() };
     let mut parts = vec![rules.or("No guardrails."), breaches.or(""), more];
     parts.retain(|part| !part.is_empty());
-    parts.join("\n\n")
+    parts.join("\n")
 }
 
 #[cfg(test)]

@@ -107,8 +107,8 @@ impl Harness {
         }
         let delta = MetadataDelta::between(&before, &self.image);
         for change in &delta.topics {
-            assert_eq!(change.before.as_deref(), before.topics.by_id(&change.id).map(|topic| &**topic));
-            assert_eq!(change.after.as_deref(), self.image.topics.by_id(&change.id).map(|topic| &**topic));
+            assert_eq!(change.before.as_deref(), before.topics.any_by_id(&change.id).map(|topic| &**topic));
+            assert_eq!(change.after.as_deref(), self.image.topics.any_by_id(&change.id).map(|topic| &**topic));
         }
         self.history.extend(decision.records);
         decision.response

@@ -20,6 +20,7 @@ use crate::data_safety::upgrade::start_on_fixture;
 use crate::mirror::{fails, succeeds};
 
 const AUTHORIZER: &str = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+const ALL_PREFIXED: &str = "--operation All --resource-pattern-type prefixed";
 const VIOLATION: i16 = ErrorCode::PolicyViolation.code();
 
 /// A node whose plaintext clients are super users. The user `ada` has all rights on the prefix `pay`.
@@ -43,20 +44,12 @@ impl Shared {
             "deleted.topic.retention.ms=3600000",
             "auto.create.topics.enable=true",
             "errors.deadletterqueue.auto.create.topics.enable=true",
-            // The smallest value takes a snapshot of the metadata at once.
-            "metadata.log.max.record.bytes.between.snapshots=1",
             &format!("sqs.listener={sqs}"),
         ];
         let node = Node::start_with_listener(Some(&format!("SASL_PLAINTEXT://{users}")), &settings).unwrap();
         succeeds(&node, "cluster wait");
-        succeeds(
-            &node,
-            "acl create --allow-principal ada --operation All --resource-pattern-type prefixed --topic pay --group pay",
-        );
-        succeeds(
-            &node,
-            "acl create --allow-principal ada --operation All --resource-pattern-type prefixed --topic dlq.pay",
-        );
+        succeeds(&node, &format!("acl create --allow-principal ada {ALL_PREFIXED} --topic pay --group pay"));
+        succeeds(&node, &format!("acl create --allow-principal ada {ALL_PREFIXED} --topic dlq.pay"));
         Self { node, users, sqs }
     }
 
@@ -139,7 +132,9 @@ fn rules_bind_each_request_that_creates_or_changes_a_topic() {
 fn rules_bind_the_topics_that_a_broker_creates_for_a_user() {
     let shared = Shared::start();
     shared.admin("guardrail set pay --max-total-partitions 2 --max-retention 5d");
-    let key = serde_json::from_str(&shared.admin("user create-key ada --json")).unwrap();
+    // A note follows the JSON.
+    let printed = shared.admin("user create-key ada --json");
+    let key: Value = serde_json::Deserializer::from_str(&printed).into_iter().next().unwrap().unwrap();
     let period = |days: u32| json!({ "MessageRetentionPeriod": (days * 86_400).to_string() });
     let refusal = shared.sqs(&key, "CreateQueue", json!({ "QueueName": "pay-sqs", "Attributes": period(6) }));
     assert!(refusal.contains("guardrail for pay*: retention.ms=518400000"), "{refusal}");
@@ -190,8 +185,7 @@ fn a_team_sees_only_its_rules_and_they_survive_a_restart() {
         shared.admin(&format!("guardrail set {topics} --max-partitions 2 --max-retention-bytes 1GiB"));
     }
     shared.admin("guardrail set pay --max-retention-bytes none");
-    shared
-        .admin("acl create --deny-principal ada --operation All --resource-pattern-type prefixed --topic pay.secret.");
+    shared.admin(&format!("acl create --deny-principal ada {ALL_PREFIXED} --topic pay.secret.,dlq.pay.secret."));
     assert!(shared.node.log().contains("set guardrail"));
     let findings = crate::mirror::goatq(&shared.node, "cluster doctor").1;
     assert!(findings.contains("topics break the guardrail for shop.*: shop.old"), "{findings}");
