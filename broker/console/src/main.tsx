@@ -10,15 +10,19 @@ import { Empty, ErrorState, IsCurrent, Loading, Page } from "./components/layout
 import { applyTheme, Sidebar } from "./components/sidebar";
 import { Toast } from "./components/toast";
 import { showOverridesAsEscapes } from "./overrides";
+import { MyAccess } from "./pages/access";
 import { Acls } from "./pages/acls";
 import { BrokerPage, Brokers } from "./pages/brokers";
+import { CheckAccess } from "./pages/check";
 import { GroupPage } from "./pages/group";
 import { Groups } from "./pages/groups";
+import { Guardrails } from "./pages/guardrails";
 import { Login } from "./pages/login";
 import { Mirrors } from "./pages/mirrors";
 import { Overview } from "./pages/overview";
 import { QueuePage, Queues } from "./pages/queues";
 import { Reassignments } from "./pages/reassignments";
+import { RolePage, Roles } from "./pages/roles";
 import { SchemaPage, Schemas } from "./pages/schemas";
 import { TopicPage } from "./pages/topic";
 import { Topics } from "./pages/topics";
@@ -41,6 +45,11 @@ const PAGES = new Map<string, FunctionComponent<{ name: string; tab?: string; qu
   ["reassignments", Reassignments],
   ["users", Users],
   ["acls", Acls],
+  ["roles", Roles],
+  ["role", RolePage],
+  ["guardrails", Guardrails],
+  ["my-access", MyAccess],
+  ["check", CheckAccess],
 ]);
 
 const NotFound = () => (

@@ -270,6 +270,59 @@ export interface Acl {
   permission: string;
 }
 
+export interface Role {
+  name: string;
+  /** Each is User:NAME or Group:NAME. */
+  members: string[];
+  acls: Acl[];
+}
+
+export interface OwnAccess {
+  principal: string;
+  /** The groups of the bearer token. */
+  groups: string[];
+  roles: string[];
+  has_authorizer: boolean;
+  is_super_user: boolean;
+  /** Those of the user, its groups, its roles and User:*. */
+  acls: Acl[];
+  quotas: Quota[];
+}
+
+export interface AccessDecision {
+  principal: string;
+  allowed: boolean;
+  /** The ACL that decides, if one does. */
+  acl: Acl | null;
+  explanation: string;
+}
+
+export interface Breach {
+  topic: string;
+  faults: string[];
+}
+
+/** A guardrail. It also has a field for each of its other bounds. */
+export interface Rule {
+  /** Empty in the rule for all other topics. */
+  prefix: string;
+  summary: string;
+  max_total_partitions: number | null;
+  /** Null if the user may not see all of its topics. */
+  partitions: number | null;
+  breaking_topics: number;
+  /** May list fewer than `breaking_topics`. */
+  breaches: Breach[];
+  /** The bounds that a new topic with the cluster's defaults breaks. */
+  default_faults: string[];
+}
+
+export interface Rules {
+  rules: Rule[];
+  is_exempt: boolean;
+  binds_nobody: boolean;
+}
+
 export interface QueueFigures {
   depth: number;
   in_flight: number;

@@ -190,7 +190,7 @@ test("PLAIN passwords and OAuth tokens log in", async () => {
   const bearer = (aud: string, lifetime: number) => {
     const parts = [
       { alg: "RS256", kid: "1" },
-      { sub: "service", iss: "issuer", aud, iat: 1, exp: Math.floor(Date.now() / 1000) + lifetime },
+      { sub: "service", teams: ["ops"], iss: "issuer", aud, iat: 1, exp: Math.floor(Date.now() / 1000) + lifetime },
     ];
     const signed = parts.map((part) => Buffer.from(JSON.stringify(part)).toString("base64url")).join(".");
     return {
@@ -206,11 +206,13 @@ test("PLAIN passwords and OAuth tokens log in", async () => {
     "sasl.oauthbearer.jwks.endpoint.url": `file://${scratch}/jwks.json`,
     "sasl.oauthbearer.expected.audience": "goatq",
     "sasl.oauthbearer.expected.issuer": "issuer",
+    "sasl.oauthbearer.groups.claim.name": "teams",
     "http.authentication.enable": true,
   }));
   await expect(401, secure.request("/metrics"));
   await expect(200, secure.request("/metrics", { auth: `scraper:${PASSWORD}` }));
   await expect(200, secure.request("/api/v1/session", bearer("goatq", 600)), /User:service/);
+  await expect(200, secure.request("/api/v1/access", bearer("goatq", 600)), /"groups":\["Group:ops"\]/);
   await expect(401, secure.request("/metrics", bearer("other", 600)));
   await expect(401, secure.request("/metrics", bearer("goatq", -600)));
 });

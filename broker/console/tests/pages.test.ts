@@ -337,6 +337,7 @@ test("a user without permission sees nothing and changes nothing", async () => {
     "reassignments",
     "users",
     "acls",
+    "roles",
   ]) {
     await guest.go("groups");
     await guest.see("No groups");
@@ -389,6 +390,9 @@ test("a new node needs no login, shows empty states, keeps the theme and reports
     mirrors: "No mirrors",
     acls: "Authorization is off",
     users: "No users",
+    roles: "Authorization is off",
+    guardrails: "No guardrails",
+    "my-access": "You may do everything",
   };
   for (const [route, text] of Object.entries(states)) {
     await fresh.go(route);

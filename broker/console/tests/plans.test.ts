@@ -57,6 +57,24 @@ function deny({ principal = "User:bob", topic = "shop", pattern = "literal", hos
   return [["acl", "create", ...flags, "--operation", "read"], "POST", "acls", [acl], expected];
 }
 
+const members = (verb: "add" | "remove", role: string, typed: string[], expected: RegExp): Case => [
+  ["role", verb, role, ...typed],
+  verb === "add" ? "POST" : "DELETE",
+  `role/members?${new URLSearchParams({ name: role })}`,
+  typed,
+  expected,
+];
+const team = (prefix: string, expected: RegExp): Case => [
+  ["team", "create", "shop", "--prefix", prefix, "--member", "bob"],
+  "POST",
+  "teams",
+  { name: "shop", prefix, members: ["bob"] },
+  expected,
+];
+
+/** Role contractors has the member eve, and this ACL. */
+const ROLE_ACL = { ...allow("", "read", "salaries"), principal: "Role:contractors", permission: "deny" };
+
 const CASES: Case[] = [
   topicConfig("retention.ms", "3d", /to 259200000.*older than 3 days: up to 5 records/),
   topicConfig("retention.ms", "7D", /to 604800000."\],"warnings":\[\]/),
@@ -99,9 +117,23 @@ const CASES: Case[] = [
   deny({ topic: "shop.*" }, /^refused.*for a prefix/),
   deny({ topic: "*", pattern: "prefixed" }, /^refused.*the prefix \* matches no topic/),
   deny({ host: "db.example" }, /^refused.*matches no host/),
+  deny({ principal: "role:contractors" }, /deny Role:contractors at.*"warnings":\[\]/),
+  deny({ principal: "Role:nobody" }, /Role:nobody matches no client, because the role has no members/),
+  deny({ principal: "Group:staff" }, /Group:staff matches no client.*groups\.claim\.name/),
+  members("add", "Role:contractors", ["bob", "eve"], /\["Add User:bob to role contractors."\].*binds User:bob/),
+  members("add", "contractors", ["eve"], /"changes":\[\]/),
+  members("add", "contractors", ["Role:other"], /^refused.*cannot be a member/),
+  members("add", "new ", ["bob"], /^refused.*no name for a role/),
+  members("remove", "contractors", ["eve"], /frees User:eve from the ACL to deny/),
+  members("remove", "contractors", ["bob"], /^refused.*User:bob is no member/),
+  [["role", "delete", "contractors"], "DELETE", "role?name=contractors", undefined, /frees all members from/],
+  team("ord", /prefixed topic dlq\.ord.*Add User:bob to role shop.*all rights on 1 existing topic/),
+  team("dlq.", /^refused.*overlaps dlq\./),
 ];
 
 test("a command and its route give the same plan and warnings, or the same refusal", async () => {
+  await node.call("POST", "role/members?name=contractors", ["eve"]);
+  await node.call("POST", "acls", [ROLE_ACL]);
   for (const [words, method, path, body, expected] of CASES) {
     const { code, output, errors } = await attempt(node, ...words, "--dry-run", "--json");
     const response = await node.callAs("admin", method, `${path}${path.includes("?") ? "&" : "?"}dry_run=true`, body);
@@ -111,7 +143,8 @@ test("a command and its route give the same plan and warnings, or the same refus
     else assert.match(`refused ${errors.replaceAll("\n", " ")}`, expected);
     assert.match(code === 0 ? response.body : `refused ${result.error.message}`, expected);
   }
-  assert.deepEqual(await node.call("GET", "acls"), []);
+  assert.deepEqual(await node.call("GET", "acls"), [ROLE_ACL]);
+  assert.deepEqual(await node.call("GET", "roles"), [{ name: "contractors", members: ["User:eve"], acls: [ROLE_ACL] }]);
   assert.deepEqual((await partitionOf("orders")).replicas, [2, 3, 1]);
   assert.equal((await node.callAs("admin", "DELETE", "group?name=any&dry_run=true")).status, 400);
   assert.equal((await node.callAs("admin", "DELETE", "topic?name=orders&dry-run=true")).status, 400);
@@ -295,7 +328,10 @@ test("with one node down, a move to it is stuck, a purge reports its part, and t
   await tab.see(/Checked at \d\d:\d\d/);
   await tab.see(/The last check has found \d+ critical risk/);
   const risks = tab.page.getByRole("region", { name: "Risks" });
-  await risks.locator("code", { hasText: /^goatq / }).first().waitFor();
+  await risks
+    .locator("code", { hasText: /^goatq / })
+    .first()
+    .waitFor();
   assert.doesNotMatch(await risks.innerText(), /`/);
 });
 

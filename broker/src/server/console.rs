@@ -10,6 +10,7 @@ mod queues;
 mod range;
 mod records;
 mod rights;
+mod roles;
 mod routes;
 mod schemas;
 mod session;

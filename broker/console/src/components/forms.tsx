@@ -18,6 +18,9 @@ export function fieldsOf(form: HTMLFormElement): Fields {
 
 export const optionalNumber = (text: string) => (text === "" ? null : Number(text));
 
+/** Returns the lines that have text, without the spaces around it. */
+export const lines = (text: string) => text.split("\n").flatMap((line) => line.trim() || []);
+
 /** Parses lines of name=value. */
 export function pairs(text: string): [string, string][] {
   return text
@@ -39,10 +42,24 @@ export function Field({ label, children }: { label: string; children: Children }
   );
 }
 
-export function Choice({ label, name, options }: { label: string; name: string; options: string[] }) {
+export function Choice({
+  label,
+  name,
+  options,
+  initial,
+}: {
+  label: string;
+  name: string;
+  options: string[];
+  initial?: string;
+}) {
+  const select = useRef<HTMLSelectElement>(null);
+  useLayoutEffect(() => {
+    if (select.current && initial && options.includes(initial)) select.current.value = initial;
+  }, []);
   return (
     <Field label={label}>
-      <select name={name}>
+      <select ref={select} name={name}>
         {options.map((option) => (
           <option key={option} value={option}>
             {words(option)}
@@ -208,11 +225,13 @@ interface PlannedProps extends Omit<FormProps, "submit" | "children"> {
   request: (field: Fields) => Planned;
   /** A call that the fields do not change. Its plan is shown from the start. */
   known?: Omit<Planned, "done">;
+  /** Whether to show a plan that has no warnings, too. */
+  alwaysAsks?: boolean;
   children?: Children;
 }
 
 /** Asks the node for its plan first. A plan with warnings is applied only once the user has seen it. */
-export function PlannedForm({ button, destructive, request, known, children }: PlannedProps) {
+export function PlannedForm({ button, destructive, request, known, alwaysAsks, children }: PlannedProps) {
   const [shown, setShown] = useState<Plan>();
   useLayoutEffect(() => {
     // The submission reports a failure.
@@ -224,7 +243,7 @@ export function PlannedForm({ button, destructive, request, known, children }: P
     if (plan.changes.length === 0) return "Nothing has changed, because it is so already.";
     // Counts in the warnings change while records arrive.
     const gist = (it?: Plan) => JSON.stringify([it?.changes, it?.warnings.map((text) => text.replace(/[\d.]+/g, ""))]);
-    if ((plan.warnings.length > 0 || (known && shown)) && gist(plan) !== gist(shown)) {
+    if ((alwaysAsks || plan.warnings.length > 0 || (known && shown)) && gist(plan) !== gist(shown)) {
       setShown(plan);
       return null;
     }
@@ -233,9 +252,10 @@ export function PlannedForm({ button, destructive, request, known, children }: P
     return planned.done;
   };
   const isAsking = !known && shown !== undefined;
+  const isRisky = destructive || (isAsking && shown.warnings.length > 0);
   return (
     <div onInput={() => known || setShown(undefined)}>
-      <Form button={isAsking ? "Confirm" : button} destructive={destructive || isAsking} submit={submit}>
+      <Form button={isAsking ? "Confirm" : button} destructive={isRisky} submit={submit}>
         {known && shown && <PlanView plan={shown} />}
         {children}
         {isAsking && <PlanView plan={shown} />}

@@ -2,6 +2,7 @@
 import { type ComponentChildren as Children, createContext } from "preact";
 import { useEffect } from "preact/hooks";
 import { type Query, refresh } from "../api";
+import { checkOf } from "../denials";
 import { sentence } from "../format";
 import { escapeOverrides } from "../overrides";
 import type { Failure } from "../types";
@@ -103,6 +104,7 @@ export function ErrorState({ error, retry = refresh }: { error: Failure; retry?:
       <strong>{ERROR_TITLES[error.kind] ?? "The request failed"}</strong>
       <p>{withCode(sentence(error.message.replace(/permission denied; /i, "")))}</p>
       <button onClick={retry}>Try again</button>
+      {error.kind === "denied" && <a href={checkOf(error, location.hash)}>Why is this denied?</a>}
     </div>
   );
 }

@@ -14,6 +14,9 @@ const SECTIONS = {
   Reassignments: "M4 8h16l-4-4M20 16H4l4 4",
   Users: "M12 4a4 4 0 100 8 4 4 0 000-8M4 21c1-7 15-7 16 0",
   ACLs: "M12 3l8 3c0 8-2 12-8 15-6-3-8-7-8-15zM9 12l2 2 4-5",
+  Roles: "M9 5a3 3 0 100 6 3 3 0 000-6M3 19c1-6 11-6 12 0M16 5a3 3 0 010 6M18 15q2.5 1 3 4",
+  Guardrails: "M3 8h18v5H3zM7 13v7M17 13v7M7 5v3M17 5v3",
+  "My access": "M8 11a4 4 0 100 8 4 4 0 000-8M11 12l9-8M16 8l3 3",
 };
 
 export function applyTheme() {
@@ -52,7 +55,7 @@ export function Sidebar({ session, path }: { session: Session; path: string }) {
       </div>
       <nav aria-label="Main">
         {Object.entries(SECTIONS).map(([label, icon]) => {
-          const section = label.toLowerCase();
+          const section = label.toLowerCase().replace(" ", "-");
           return (
             <a
               key={label}

@@ -1,79 +1,42 @@
-import { useState } from "preact/hooks";
 import { change, useQuery } from "../api";
-import { Action, Choice, Field, type Fields, Form } from "../components/forms";
-import { Badge, Card, Empty, Loaded, Page } from "../components/layout";
-import { actions, Table, text } from "../components/table";
+import { ACL_COLUMNS, aclId, AuthorizationOff, patternOf, ResourceFields } from "../components/acls";
+import { Action, Choice, Field, type Fields, Form, PlannedForm } from "../components/forms";
+import { Card, Empty, Loaded, Page } from "../components/layout";
+import { actions, Table } from "../components/table";
 import { words } from "../format";
 import { right } from "../rights";
 import type { Acl } from "../types";
 
-/** The operations that apply to each resource type. */
-const OPERATIONS: Record<string, string> = {
-  topic: "read write create delete alter describe describe_configs alter_configs all",
-  subject: "read write delete describe describe_configs alter_configs all",
-  group: "read delete describe describe_configs alter_configs all",
-  cluster: "describe create alter describe_configs alter_configs idempotent_write cluster_action all",
-  transactional_id: "write describe all",
-};
-
-/** A subject's ACL is a topic ACL on this prefix and its name. */
-const SUBJECT_PREFIX = "/subjects/";
-
-function resourceOf(type: string, field: Fields) {
-  const [name, pattern] = [field("name"), field("pattern")];
-  if (type === "cluster") return { resource_type: type, resource_name: "kafka-cluster", pattern_type: "literal" };
-  if (type !== "subject") return { resource_type: type, resource_name: name, pattern_type: pattern };
-  if (name === "*") return { resource_type: "topic", resource_name: SUBJECT_PREFIX, pattern_type: "prefixed" };
-  return { resource_type: "topic", resource_name: SUBJECT_PREFIX + name, pattern_type: pattern };
-}
-
-function AclForm() {
-  const [type, setType] = useState("topic");
-  const submit = async (field: Fields) => {
+export function CreateAcl({ principal }: { principal?: string }) {
+  const request = (field: Fields) => {
     const acl: Acl = {
       principal: field("principal"),
       host: field("host").trim() || "*",
-      ...resourceOf(type, field),
+      ...patternOf(field),
       operation: field("operation"),
       permission: field("permission"),
     };
-    await change("POST", "acls", [acl]);
-    return "Created the ACL.";
+    return { method: "POST", path: "acls", body: [acl], done: "Created the ACL." };
   };
   return (
-    <Form button="Create" submit={submit}>
-      <div class="columns">
-        <Field label="Principal">
-          <input name="principal" placeholder="User:name" required />
-        </Field>
-        <Field label="Host">
-          <input name="host" placeholder="Any" />
-        </Field>
-        <Field label="Resource type">
-          <select onChange={(event) => setType(event.currentTarget.value)}>
-            {Object.keys(OPERATIONS).map((key) => (
-              <option key={key} value={key}>
-                {words(key)}
-              </option>
-            ))}
-          </select>
-        </Field>
-        <Choice label="Operation" name="operation" options={OPERATIONS[type]?.split(" ") ?? []} />
-        {type !== "cluster" && (
-          <>
-            <Field label="Resource name">
-              <input name="name" placeholder="* for all" required />
-            </Field>
-            <Choice label="Pattern" name="pattern" options={["literal", "prefixed"]} />
-          </>
-        )}
-        <Choice label="Permission" name="permission" options={["allow", "deny"]} />
-      </div>
-    </Form>
+    <Action label="Create ACL" kind={principal ? undefined : "primary"} needs={[right("alter", "cluster")]}>
+      <PlannedForm button="Create" request={request}>
+        <div class="columns">
+          <Field label="Principal">
+            <input name="principal" defaultValue={principal} placeholder="User:, Role: or Group:name" required />
+          </Field>
+          <Field label="Host">
+            <input name="host" placeholder="Any" />
+          </Field>
+          <ResourceFields isPattern />
+          <Choice label="Permission" name="permission" options={["allow", "deny"]} />
+        </div>
+      </PlannedForm>
+    </Action>
   );
 }
 
-function DeleteAcl({ acl }: { acl: Acl }) {
+export function DeleteAcl({ acl }: { acl: Acl }) {
   const submit = async () => {
     await change("DELETE", "acls", [acl]);
     return "Deleted the ACL.";
@@ -92,48 +55,24 @@ function DeleteAcl({ acl }: { acl: Acl }) {
 
 export function Acls() {
   const query = useQuery<Acl[]>("acls");
-  if (query.error?.code === "SECURITY_DISABLED") {
-    return (
-      <Page title="ACLs">
-        <Empty title="Authorization is off">
-          Every client may do everything. Set <code>authorizer.class.name</code> on every node to use ACLs.
-        </Empty>
-      </Page>
-    );
-  }
+  if (query.error?.code === "SECURITY_DISABLED") return <AuthorizationOff title="ACLs" />;
+  const buttons = (
+    <>
+      <a href="#/check">Why is this denied?</a>
+      {query.data && <CreateAcl />}
+    </>
+  );
   return (
-    <Page
-      title="ACLs"
-      actions={
-        query.data && (
-          <Action label="Create ACL" kind="primary" needs={[right("alter", "cluster")]}>
-            <AclForm />
-          </Action>
-        )
-      }
-    >
+    <Page title="ACLs" actions={buttons}>
       <Card>
         <Loaded query={query}>
           {(rows) => (
             <Table<Acl>
               rows={rows}
-              id={(acl) => JSON.stringify(acl)}
+              id={aclId}
               search="Search ACLs"
               empty={<Empty title="No ACLs">Create one to grant a principal access to a resource.</Empty>}
-              columns={[
-                text("Principal", (acl) => acl.principal),
-                text(
-                  "Permission",
-                  (acl) => acl.permission,
-                  (acl) => <Badge tone={acl.permission === "allow" ? "good" : "bad"}>{acl.permission}</Badge>,
-                ),
-                text("Operation", (acl) => words(acl.operation)),
-                text("Resource type", (acl) => words(acl.resource_type)),
-                text("Resource name", (acl) => acl.resource_name),
-                text("Pattern", (acl) => acl.pattern_type),
-                text("Host", (acl) => acl.host),
-                actions((acl) => <DeleteAcl acl={acl} />),
-              ]}
+              columns={[...ACL_COLUMNS, actions((acl) => <DeleteAcl acl={acl} />)]}
             />
           )}
         </Loaded>

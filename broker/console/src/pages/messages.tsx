@@ -265,7 +265,9 @@ export function Messages({
   if (mayRead === false)
     return (
       <Card>
-        <Empty title="Permission denied">To see the records, you need Read on the topic.</Empty>
+        <ErrorState
+          error={{ kind: "denied", code: null, message: "To see the records, you need Read on the topic." }}
+        />
       </Card>
     );
   return (

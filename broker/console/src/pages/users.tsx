@@ -1,3 +1,4 @@
+import type { ComponentChildren as Children } from "preact";
 import { change, url, useQuery } from "../api";
 import { Action, Field, type Fields, Form, PlannedForm } from "../components/forms";
 import { Card, Empty, Loaded, Page } from "../components/layout";
@@ -45,6 +46,17 @@ const entries = (map: Quota["entity" | "values"]) =>
     .map(([key, value]) => `${key}=${value ?? "(default)"}`)
     .join(", ");
 
+export const QuotaTable = (props: { rows: Quota[]; empty: Children }) => (
+  <Table<Quota>
+    {...props}
+    id={(quota) => JSON.stringify(quota.entity)}
+    columns={[
+      text("Applies to", (quota) => entries(quota.entity)),
+      { title: "Limits", class: "wrap", value: (quota) => entries(quota.values) },
+    ]}
+  />
+);
+
 export function Users() {
   const users = useQuery<User[]>("users");
   const quotas = useQuery<Quota[]>("quotas");
@@ -85,18 +97,13 @@ export function Users() {
       <Card title="Quotas">
         <Loaded query={quotas}>
           {(rows) => (
-            <Table<Quota>
+            <QuotaTable
               rows={rows}
-              id={(quota) => JSON.stringify(quota.entity)}
               empty={
                 <Empty title="No quotas">
                   Limit a user or client with <code>goatq quota set</code>.
                 </Empty>
               }
-              columns={[
-                text("Applies to", (quota) => entries(quota.entity)),
-                { title: "Limits", class: "wrap", value: (quota) => entries(quota.values) },
-              ]}
             />
           )}
         </Loaded>

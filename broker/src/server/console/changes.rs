@@ -40,13 +40,13 @@ pub(super) fn check_dry_run(method: &str, route: &str, call: &Call) -> Result<()
     let has_plan = matches!(
         (method, route),
         ("PATCH", "configs")
-            | ("POST", "topics" | "deleted-topic/undelete" | "reassignments" | "acls")
-            | ("DELETE", "topic" | "reassignments" | "user")
+            | ("POST", "topics" | "deleted-topic/undelete" | "reassignments" | "acls" | "role/members" | "teams")
+            | ("DELETE", "topic" | "reassignments" | "user" | "role" | "role/members")
     );
     if call.flag(DRY_RUN)? && !has_plan { Err(invalid("this route has no query parameter dry_run")) } else { Ok(()) }
 }
 
-async fn apply(call: &Call, plan: Plan) -> Result<Response> {
+pub(super) async fn apply(call: &Call, plan: Plan) -> Result<Response> {
     if call.flag(DRY_RUN)? { json(Ok(plan)) } else { json(plan.apply(&call.admin).await) }
 }
 

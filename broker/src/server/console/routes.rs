@@ -11,7 +11,7 @@ use goatq_protocol::Uuid;
 use serde::Deserialize;
 
 use super::call::{Call, invalid, json};
-use super::{API_PREFIX, SEARCH_ROUTE, changes, produce, queues, records, rights, schemas, summaries};
+use super::{API_PREFIX, SEARCH_ROUTE, changes, produce, queues, records, rights, roles, schemas, summaries};
 use crate::server::http::error::{HttpError, Result};
 
 /// The iteration counts that brokers accept. They are checked here because this node does the hashing.
@@ -92,6 +92,13 @@ pub(super) async fn dispatch(method: &str, route: &str, call: &Call) -> Result<R
         ("GET", "mirrors") => json(admin.mirrors().await),
         ("GET", "reassignments") => json(admin.move_progress().await),
         ("POST" | "DELETE", "reassignments") => changes::reassign(call, method == "DELETE").await,
+        _ => dispatch_security(method, route, call).await,
+    }
+}
+
+async fn dispatch_security(method: &str, route: &str, call: &Call) -> Result<Response> {
+    let admin = &call.admin;
+    match (method, route) {
         ("GET", "users") => json(admin.users().await),
         ("PUT", "user") => set_password(call).await,
         ("DELETE", "user") => changes::delete_user(call).await,
@@ -99,6 +106,15 @@ pub(super) async fn dispatch(method: &str, route: &str, call: &Call) -> Result<R
         ("GET", "acls") => json(admin.acls(&AclFilter::default()).await),
         ("POST", "acls") => changes::create_acls(call).await,
         ("DELETE", "acls") => json(admin.delete_acls(&call.body::<Vec<_>>()?).await),
+        ("GET", "roles") => json(admin.roles().await),
+        ("GET", "role") => json(admin.role(call.parameter("name")?).await),
+        ("DELETE", "role") => roles::delete(call).await,
+        ("POST", "role/members") => roles::add_members(call).await,
+        ("DELETE", "role/members") => roles::remove_members(call).await,
+        ("POST", "teams") => roles::create_team(call).await,
+        ("GET", "access") => json(admin.own_access().await),
+        ("POST", "access/check") => json(admin.check_access(&call.body()?).await),
+        ("GET", "guardrails") => json(admin.guardrails().await),
         _ => Err(HttpError::new(ErrorKind::NotFound, format!("there is no route {method} {API_PREFIX}{route}"))),
     }
 }
