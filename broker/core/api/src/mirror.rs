@@ -73,6 +73,7 @@ async fn respond(cx: &RequestContext, body: Bytes) -> Result<MirrorResponse, Mir
         }
         MirrorCall::Remove(options) => MirrorResponse::new(&remove(cx, &options).await),
         MirrorCall::Export { kinds, known } => MirrorResponse::new(&export(cx, &kinds, &known)),
+        MirrorCall::Guardrails => MirrorResponse::new(&Ok(cx.node.image().guardrails())),
         MirrorCall::AcceptGaps { name, topics } => {
             let accepted = mirrors.accept_gaps(&name, topics.as_deref()).await?;
             accepted.iter().for_each(|gap| cx.log_change("accepted gap", &name, gap));
@@ -90,7 +91,10 @@ async fn respond(cx: &RequestContext, body: Bytes) -> Result<MirrorResponse, Mir
 
 fn needed_right(call: &MirrorCall) -> AclOperation {
     match call {
-        MirrorCall::Status { .. } | MirrorCall::Export { .. } | MirrorCall::Promoted { .. } => AclOperation::Describe,
+        MirrorCall::Status { .. }
+        | MirrorCall::Export { .. }
+        | MirrorCall::Guardrails
+        | MirrorCall::Promoted { .. } => AclOperation::Describe,
         MirrorCall::Create(_)
         | MirrorCall::Reverse(_)
         | MirrorCall::Promote(_)

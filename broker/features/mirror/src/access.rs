@@ -1,19 +1,24 @@
-//! Plans, applies and audits all that a mirror changes about access: ACLs, users, quotas and group configs.
+//! Plans, applies and audits all that a mirror changes about access: ACLs, users, quotas, group configs and guardrails.
 
 use std::collections::BTreeSet;
 use std::fmt;
 
 use bytestring::ByteString;
 use futures_util::future::BoxFuture;
-use goatq_metadata::decide::mirrors::{MirrorChange, MirrorChangeError, copied_acls, promoted_topics};
+use goatq_metadata::decide::mirrors::{
+    GuardrailPlan, MirrorChange, MirrorChangeError, SettingChange, copied_acls, copied_guardrails, promoted_topics,
+};
+use goatq_metadata::decide::sqs::SwapSqsValue;
 use goatq_metadata::image::{Acl, MetadataImage};
+use goatq_protocol::Uuid;
+use goatq_rpc::inventory::guardrail_name;
 use goatq_rpc::mirror::{MirrorError, Removal, Remove};
 
-use super::boundary::{Boundary, Sides};
+use super::boundary::{AclPlan, Boundary, Sides};
 use super::link::{Link, shortened};
 use super::offsets::{is_share_group, list_groups};
 use super::source::SourceMetadata;
-use super::{Mirrors, access_keys, acls, reverse, schemas, standby};
+use super::{Mirrors, access_keys, acls, guardrails, reverse, schemas, standby};
 
 /// Ends the note on a user or a grant that the source lacks, as a former primary may have.
 pub(crate) const ONLY_HERE: &str = "exists only in this cluster; delete it if it was revoked on the source";
@@ -28,6 +33,10 @@ pub struct AccessChange {
 impl AccessChange {
     pub(crate) fn acl(acl: &Acl, add: bool) -> Self {
         let Acl { resource_type, resource_name, pattern_type, principal, host, operation, allows } = acl;
+        if acl.is_membership() {
+            let action = if add { "added member" } else { "removed member" };
+            return Self { action, resource: format!("Role:{resource_name}"), details: principal.to_string() };
+        }
         Self {
             action: if add { "created ACL" } else { "deleted ACL" },
             resource: format!("{resource_type:?}:{pattern_type:?}:{resource_name}"),
@@ -50,6 +59,37 @@ pub(crate) struct Copied {
     pub(crate) notes: Vec<String>,
     /// What would not work after a promotion. The status counts these as problems, but they prevent no promotion.
     pub(crate) defects: Vec<String>,
+}
+
+/// What the deletion of a mirror does to its copies.
+#[derive(Default)]
+struct Discarded {
+    acls: AclPlan,
+    settings: Vec<SettingChange>,
+    keys: Vec<SwapSqsValue>,
+    guardrails: GuardrailPlan,
+}
+
+impl Discarded {
+    fn changes(&self, image: &MetadataImage, mirror_id: Uuid) -> Result<Vec<AccessChange>, MirrorError> {
+        let mut changes: Vec<_> = self.acls.pinned.iter().map(|acl| AccessChange::acl(acl, true)).collect();
+        changes.extend(acls::deletions(image, mirror_id, &self.acls.removed));
+        changes.extend(self.settings.iter().filter_map(standby::describe));
+        changes.extend(self.keys.iter().filter_map(access_keys::describe));
+        changes.extend(guardrails::describe(image, &self.guardrails.change)?);
+        Ok(changes)
+    }
+
+    /// Names the copies that become the operator's.
+    fn kept(&self, image: &MetadataImage, mirror_id: Uuid) -> Vec<String> {
+        let mut kept: Vec<_> = self.acls.not_removed.iter().map(acls::label).collect();
+        kept.extend(standby::kept(image, mirror_id, &self.settings));
+        let copied = copied_guardrails(image, mirror_id);
+        let rules = image.guardrails().into_iter().map(|rule| rule.prefix);
+        let rules = rules.filter(|it| copied.contains_key(it) && !self.guardrails.change.delete.contains(it));
+        kept.extend(rules.map(|prefix| guardrail_name(&prefix)));
+        shortened(kept)
+    }
 }
 
 impl Mirrors {
@@ -89,11 +129,13 @@ impl Mirrors {
         Ok(Boundary::new(Sides { promoted, following }, groups, image.acls.iter()))
     }
 
-    /// Copies the ACLs, and whichever of users, quotas and group configs the mirror selects.
+    /// Copies the ACLs, and whichever of users, quotas, group configs and guardrails the mirror selects.
     pub(crate) async fn copy_access(&self, link: &Link, source: &SourceMetadata) -> Copied {
         let mut all = Copied::default();
         let acls = Box::pin(self.copy_acls(link, source)).await;
-        for (what, copied) in [("ACLs", acls), ("settings", Box::pin(self.copy_settings(link, source)).await)] {
+        let settings = Box::pin(self.copy_settings(link, source)).await;
+        let rules = Box::pin(self.copy_guardrails(link, source)).await;
+        for (what, copied) in [("ACLs", acls), ("settings", settings), ("guardrails", rules)] {
             match copied {
                 Ok(copied) => {
                     all.problems.extend(copied.problems);
@@ -104,6 +146,22 @@ impl Mirrors {
             }
         }
         all
+    }
+
+    /// Plans the deletion of all copies that the `promoted` topics do not need.
+    async fn plan_discard(
+        &self,
+        image: &MetadataImage,
+        mirror_id: Uuid,
+        promoted: BTreeSet<ByteString>,
+    ) -> Result<Discarded, MirrorError> {
+        let groups = Sides { promoted: self.groups_of(&promoted).await?, ..Sides::default() };
+        let boundary = Boundary::new(Sides { promoted, ..Sides::default() }, groups, image.acls.iter());
+        let mut acls = boundary.plan(&BTreeSet::new(), &copied_acls(image, mirror_id), &image.acls.iter().collect());
+        acls.pinned.retain(|acl| !image.acls.contains(acl));
+        let plan = self.plan_settings(image, mirror_id, &boundary, &standby::Wanted::nothing());
+        let guardrails = GuardrailPlan::new(image, mirror_id, &[]);
+        Ok(Discarded { acls, settings: plan.changes, keys: plan.keys, guardrails })
     }
 
     /// Deletes a mirror, and what it copied for anything but its promoted topics. Also returns the changes to audit.
@@ -128,34 +186,30 @@ impl Mirrors {
             }
             let registry = schemas::needed_copy(&image, &mirror);
             removal.topics.retain(|name| registry.is_none_or(|topic| topic.name != *name));
-            let (mut kept, mut removed, mut settings) =
-                (Vec::from_iter(copied_acls(&image, mirror.id)), vec![], vec![]);
-            let mut keys = Vec::new();
-            if !options.keep_access && !mirror.promoted && !is_reversed {
+            let discarded = if options.keep_access || mirror.promoted || is_reversed {
+                let not_removed = Vec::from_iter(copied_acls(&image, mirror.id));
+                Discarded { acls: AclPlan { not_removed, ..AclPlan::default() }, ..Discarded::default() }
+            } else {
                 let promoted = image.topics.mirrors().topics_of(mirror.id).filter(|topic| topic.promoted);
                 let promoted = promoted.map(|topic| &topic.name).chain(registry.map(|topic| &topic.name));
-                let topics = Sides { promoted: promoted.cloned().collect(), ..Sides::default() };
-                let groups = Sides { promoted: self.groups_of(&topics.promoted).await?, ..Sides::default() };
-                let boundary = Boundary::new(topics, groups, image.acls.iter());
-                let plan = boundary.plan(&BTreeSet::new(), &kept.into_iter().collect(), |acl| image.acls.contains(acl));
-                (kept, removed) = (plan.not_removed, plan.removed);
-                let plan = self.plan_settings(&image, mirror.id, &boundary, &standby::Wanted::nothing());
-                (settings, keys) = (plan.changes, plan.keys);
-            }
-            let mut changes: Vec<_> = acls::deletions(&image, mirror.id, &removed).collect();
-            changes.extend(settings.iter().filter_map(standby::describe));
-            changes.extend(keys.iter().filter_map(access_keys::describe));
+                self.plan_discard(&image, mirror.id, promoted.cloned().collect()).await?
+            };
+            let changes = discarded.changes(&image, mirror.id)?;
             removal.changes = changes.iter().map(ToString::to_string).collect();
-            let settings_kept = standby::kept(&image, mirror.id, &settings);
-            removal.kept = shortened(kept.iter().map(|acl| format!("ACL {acl}")).chain(settings_kept).collect());
+            removal.kept = discarded.kept(&image, mirror.id);
             removal
                 .kept
                 .extend(registry.map(|it| format!("topic {}, because other topics may need its schemas", it.name)));
             if options.dry_run {
                 return Ok((removal, Vec::new()));
             }
+            let Discarded { acls: AclPlan { pinned, not_removed: kept, .. }, settings, keys, guardrails } = discarded;
+            self.pin_acls(&Vec::from_iter(pinned)).await?;
             for key in keys {
                 self.change_key(key).await?;
+            }
+            if !guardrails.is_empty() {
+                self.change(mirror.id, MirrorChange::Guardrails(Vec::new())).await?;
             }
             if let Some(topic) = registry {
                 let topics = vec![(topic.id, vec![0; topic.partitions.len()])];

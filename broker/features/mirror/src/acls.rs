@@ -1,15 +1,16 @@
-//! Copies ACLs.
+//! Copies ACLs. The memberships of roles are stored as ACLs, and go with them.
 
 use std::collections::BTreeSet;
 
 use bytestring::ByteString;
 use goatq_config::schemas;
 use goatq_metadata::decide::acls::CreateAcls;
-use goatq_metadata::decide::mirrors::{MirrorChange, copied_acls, is_shared_acl, literal_acls};
+use goatq_metadata::decide::mirrors::{MirrorChange, RoleAcls, copied_acls, is_shared_acl, needs_roles};
+use goatq_metadata::format::Gate;
 use goatq_metadata::image::{Acl, AclOperation, MetadataImage, PatternType, ResourceType};
 use goatq_protocol::message::describe_acls::{AclDescription, DescribeAclsRequest, DescribeAclsResource};
 use goatq_protocol::{ErrorCode, Uuid};
-use goatq_rpc::mirror::MirrorError;
+use goatq_rpc::mirror::{MirrorError, roles_need_upgrade};
 
 use super::Mirrors;
 use super::access::{AccessChange, Copied, ONLY_HERE};
@@ -22,6 +23,8 @@ const ANY: i8 = 1;
 /// The permission type ALLOW.
 const ALLOW: i8 = 3;
 pub(crate) const ACLS_PER_REQUEST: usize = 1_000;
+/// How often the ACLs are read while the memberships change.
+const READ_ATTEMPTS: usize = 3;
 
 /// The source's ACLs.
 #[derive(Default)]
@@ -29,6 +32,18 @@ pub(crate) struct SourceAcls {
     pub(crate) acls: BTreeSet<Acl>,
     /// ACLs with a resource type or operation that Apache Kafka does not have.
     pub(crate) unknown: usize,
+    /// Whether the source is a goatQ cluster at the level of roles.
+    has_roles: bool,
+}
+
+impl SourceAcls {
+    /// Refuses ACLs whose DENYs this cluster would not enforce at its format level.
+    pub(crate) fn require_level(&self, image: &MetadataImage) -> Result<(), MirrorError> {
+        if self.has_roles && !image.features.allows(Gate::Roles) && self.acls.iter().any(needs_roles) {
+            return Err(roles_need_upgrade("The source", image.features.format_level()));
+        }
+        Ok(())
+    }
 }
 
 /// Reads all ACLs but those that name a topic or group outside the mirror. Returns `None` if the mirror copies no ACLs
@@ -37,8 +52,32 @@ pub(crate) async fn read(link: &Link, source: &SourceMetadata) -> Result<Option<
     if !link.mirror.acls {
         return Ok(None);
     }
+    // One moment's memberships with another's ACLs could grant what the source has never granted.
+    let mut before = memberships(link, source).await?;
+    for _ in 0..READ_ATTEMPTS {
+        let Some(mut found) = describe(link, source, ANY).await? else { return Ok(None) };
+        let after = memberships(link, source).await?;
+        if after == before {
+            found.has_roles = after.is_some();
+            found.acls.extend(after.into_iter().flatten());
+            return Ok(Some(found));
+        }
+        before = after;
+    }
+    Err(MirrorError::unavailable("the source's roles changed while the mirror read them"))
+}
+
+/// Returns `None` if the source cannot have roles.
+async fn memberships(link: &Link, source: &SourceMetadata) -> Result<Option<BTreeSet<Acl>>, MirrorError> {
+    if link.source.format_level(&source.origin).await? < Some(Gate::Roles.level()) {
+        return Ok(None);
+    }
+    Ok(describe(link, source, ResourceType::Role.id()).await?.map(|found| found.acls))
+}
+
+async fn describe(link: &Link, source: &SourceMetadata, resource_type: i8) -> Result<Option<SourceAcls>, MirrorError> {
     let request = DescribeAclsRequest {
-        resource_type_filter: ANY,
+        resource_type_filter: resource_type,
         resource_name_filter: None,
         pattern_type_filter: ANY,
         principal_filter: None,
@@ -85,6 +124,11 @@ pub(crate) fn is_selected(link: &Link, acl: &Acl) -> bool {
     }
 }
 
+/// Names an ACL or a membership in a list.
+pub(crate) fn label(acl: &Acl) -> String {
+    format!("{} \"{acl}\"", if acl.is_membership() { "membership" } else { "ACL" })
+}
+
 /// Describes the ACLs that cease to exist when a mirror gives these up.
 pub(crate) fn deletions<'a>(
     image: &'a MetadataImage,
@@ -109,7 +153,7 @@ pub(crate) struct AclSteps {
 fn steps(image: &MetadataImage, mirror_id: Uuid, source: &BTreeSet<Acl>, boundary: &Boundary) -> AclSteps {
     let copied = copied_acls(image, mirror_id);
     let exists = |acl: &Acl| image.acls.contains(acl);
-    let plan = boundary.plan(source, &copied, exists);
+    let plan = boundary.plan(source, &copied, &image.acls.iter().collect());
     let is_unclaimed = |acl: &Acl| image.topics.mirrors().owner_of(acl).is_some() && !copied.contains(acl);
     let added = plan.wanted.into_iter().filter(|acl| !exists(acl) || is_unclaimed(acl)).map(|acl| (acl, true));
     let changes: Vec<_> = added.chain(plan.removed.into_iter().map(|acl| (acl, false))).collect();
@@ -121,7 +165,11 @@ fn steps(image: &MetadataImage, mirror_id: Uuid, source: &BTreeSet<Acl>, boundar
         plan.not_added.iter().map(|acl| format!("the source's ACL does not apply to what is promoted: {acl}"));
     let kept =
         plan.not_removed.iter().map(|acl| format!("an ACL that the source lacks stays for what is promoted: {acl}"));
-    AclSteps { pinned, changes, effects, notes: not_added.chain(kept).collect() }
+    let mut steps = AclSteps { pinned, changes, effects, notes: not_added.chain(kept).collect() };
+    let withheld = steps.withhold(|acl, add| boundary.opens_orphan(acl, add));
+    let notes = withheld.iter().map(|acl| format!("the ACL does not follow while its topic exists only here: {acl}"));
+    steps.notes.extend(notes);
+    steps
 }
 
 /// Returns the names of the copies whose originals the source has deleted, or deleted and created again.
@@ -133,17 +181,11 @@ fn orphans(image: &MetadataImage, mirror_id: Uuid, source: &SourceMetadata) -> B
 }
 
 impl AclSteps {
-    /// Drops the steps that would open up the records of these topics, which the source no longer has.
-    fn protect(&mut self, orphans: &BTreeSet<ByteString>) {
-        let opens = |(acl, add): &(Acl, bool)| {
-            let is_wide_grant = acl.allows && (acl.pattern_type != PatternType::Literal || acl.resource_name == "*");
-            let is_on_orphan = acl.resource_type == ResourceType::Topic && literal_acls(acl, orphans).next().is_some();
-            acl.allows == *add && is_on_orphan && !is_wide_grant
-        };
-        self.changes.retain(|change| !opens(change));
-        let dropped = self.effects.extract_if(.., |effect| opens(effect));
-        self.notes
-            .extend(dropped.map(|(acl, _)| format!("the ACL does not follow while its topic exists only here: {acl}")));
+    /// Drops the changes that match. Returns the ACLs that they would have created or deleted.
+    fn withhold(&mut self, matches: impl Fn(&Acl, bool) -> bool) -> Vec<Acl> {
+        self.changes.retain(|(acl, add)| !matches(acl, *add));
+        let is_withheld = |(acl, add): &mut (Acl, bool)| matches(acl, *add) && !self.pinned.contains(acl);
+        self.effects.extract_if(.., is_withheld).map(|(acl, _)| acl).collect()
     }
 }
 
@@ -164,26 +206,31 @@ impl Mirrors {
         };
         let mut planned = steps(&image, id, &found.acls, &Boundary::default());
         if !planned.changes.is_empty() {
-            planned = steps(&image, id, &found.acls, &self.boundary(link, source, &image).await?);
+            let mut boundary = self.boundary(link, source, &image).await?;
             // Read after the ACLs, because a topic is deleted before them.
-            planned.protect(&orphans(&image, id, &*link.refresh().await?));
+            boundary.orphans = orphans(&image, id, &*link.refresh().await?);
+            planned = steps(&image, id, &found.acls, &boundary);
         }
         let own = image.acls.iter().filter(|acl| acl.allows && image.topics.mirrors().owner_of(acl).is_none());
         let own = own.filter(|acl| is_selected(link, acl) && !found.acls.contains(*acl));
-        planned.notes.extend(own.map(|acl| format!("the ACL \"{acl}\" {ONLY_HERE}")));
+        planned.notes.extend(own.map(|acl| format!("the {} {ONLY_HERE}", label(acl))));
         Ok((found, planned))
     }
 
     /// Creates the source's ACLs, and deletes the copies of those that it no longer has.
     pub(crate) async fn copy_acls(&self, link: &Link, source: &SourceMetadata) -> Result<Copied, MirrorError> {
-        let (found, AclSteps { pinned, changes, effects, mut notes }) = self.survey_acls(link, source).await?;
+        let (found, mut steps) = self.survey_acls(link, source).await?;
+        let supported = found.require_level(&self.applied.image());
+        if supported.is_err() {
+            // Revocations go on. A wider access may have an exception that this cluster cannot enforce.
+            steps.withhold(|acl, add| acl.allows == add);
+        }
+        let AclSteps { pinned, changes, effects, mut notes } = steps;
         if !found.acls.is_empty() && self.config.current().security.access.is_none() {
             notes.push("the ACLs have no effect until this cluster sets authorizer.class.name".to_owned());
         }
         let applied = async {
-            for acls in pinned.chunks(ACLS_PER_REQUEST) {
-                self.controller.submit(CreateAcls { acls: acls.to_vec() }).await?.map_err(MirrorError::invalid)?;
-            }
+            self.pin_acls(&pinned).await?;
             self.change_acls(link.mirror.id, changes).await
         };
         let applied = applied.await;
@@ -191,14 +238,21 @@ impl Mirrors {
         for (acl, add) in effects.iter().filter(|(acl, add)| image.acls.contains(acl) == *add) {
             self.audit(link, &AccessChange::acl(acl, *add));
         }
-        applied.map(|()| Copied { notes, ..Copied::default() })
+        applied.and(supported).map(|()| Copied { notes, ..Copied::default() })
     }
 
-    pub(crate) async fn change_acls(&self, mirror_id: Uuid, mut changes: Vec<(Acl, bool)>) -> Result<(), MirrorError> {
-        // Changes that restrict access go first.
-        changes.sort_by_key(|(acl, add)| acl.allows == *add);
-        for changes in changes.chunks(ACLS_PER_REQUEST) {
-            self.change(mirror_id, MirrorChange::Acls(changes.to_vec())).await?;
+    /// Creates ACLs that belong to the operator.
+    pub(crate) async fn pin_acls(&self, acls: &[Acl]) -> Result<(), MirrorError> {
+        for acls in acls.chunks(ACLS_PER_REQUEST) {
+            self.controller.submit(CreateAcls { acls: acls.to_vec() }).await?.map_err(MirrorError::invalid)?;
+        }
+        Ok(())
+    }
+
+    async fn change_acls(&self, mirror_id: Uuid, changes: Vec<(Acl, bool)>) -> Result<(), MirrorError> {
+        let roles = RoleAcls::new(self.applied.image().acls.iter().chain(changes.iter().map(|(acl, _)| acl)));
+        for request in roles.in_safe_order(changes, ACLS_PER_REQUEST) {
+            self.change(mirror_id, MirrorChange::Acls(request)).await?;
         }
         Ok(())
     }

@@ -1,5 +1,6 @@
 //! Creates a mirror, after a survey of what it can and cannot copy.
 
+use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::sync::Arc;
 
@@ -7,7 +8,8 @@ use futures_util::future::BoxFuture;
 use goatq_config::internal_topic::InternalTopic;
 use goatq_config::layers::Source;
 use goatq_config::{LiveConfig, schemas};
-use goatq_metadata::decide::mirrors::{CreateMirror, literal_acls};
+use goatq_metadata::decide::mirrors::{CreateMirror, RoleAcls, literal_acls};
+use goatq_metadata::format::Gate;
 use goatq_metadata::image::{Acl, ConfigKind, PatternType, ResourceType};
 use goatq_metadata::record::MirrorRecord;
 use goatq_metadata::topic_name;
@@ -24,7 +26,7 @@ use super::link::{Link, pattern, shortened};
 use super::offsets::list_groups;
 use super::source::{SourceMetadata, check};
 use super::topics::TopicPlan;
-use super::{Mirrors, reverse, safety, security, standby, unsupported};
+use super::{Mirrors, acls, guardrails, reverse, safety, security, standby, unsupported};
 
 const MAX_PROPERTIES: usize = 100;
 const MAX_VALUE_BYTES: usize = i16::MAX as usize;
@@ -127,19 +129,18 @@ impl Mirrors {
             let pins: Vec<Pin> = std::mem::take(&mut plan.pins).into_values().collect();
             let conflict = plan.conflict.take();
             let mut survey = Box::pin(self.survey(&link, &source, plan)).await?;
+            // A mirror that already copies the ACLs has a lasting warning, and must be able to get new credentials.
+            if old.acls {
+                survey.warnings.append(&mut survey.blockers);
+            }
             match conflict {
                 // A mirror that exists must be able to get new credentials. It leaves those topics out.
                 Some(conflict) if !old.id.is_zero() => survey.not_copied.push(conflict),
-                Some(conflict) if command.validate_only => survey.blockers.push(conflict),
-                Some(conflict) => return Err(MirrorError::invalid(conflict)),
+                Some(conflict) => survey.blockers.insert(0, conflict),
                 None => {}
             }
-            // A mirror that already copies them has a lasting warning, and must be able to get new credentials.
-            if survey.acls > 0 && !old.acls && self.config.current().security.access.is_none() {
-                if !command.validate_only {
-                    return Err(MirrorError::invalid(NO_AUTHORIZER));
-                }
-                survey.blockers.push(NO_AUTHORIZER.to_owned());
+            if !command.validate_only && !survey.blockers.is_empty() {
+                return Err(MirrorError::invalid(&survey.blockers[0]));
             }
             let handover = Box::pin(self.plan_rebuild(&link, &source, caller, &mut survey.warnings)).await?;
             if accepts_pins(&command.mirror) {
@@ -236,7 +237,8 @@ impl Mirrors {
             }
             Err(error) => survey.warnings.push(format!("the broker settings are not compared: {error}")),
         }
-        self.add_acls(&mut survey, link, source).await;
+        let refusal = self.add_acls(&mut survey, link, source).await;
+        survey.blockers.extend(refusal);
         self.add_settings(&mut survey, link, source).await?;
         let has_queues = !self.survey_queues(link, source).await.wanted.is_empty();
         let may_exist = |kind| configs.as_ref().map_or(true, |configs| may_have(kind, configs, has_queues));
@@ -246,12 +248,18 @@ impl Mirrors {
         Ok(survey)
     }
 
-    async fn add_acls(&self, survey: &mut Survey, link: &Link, source: &SourceMetadata) {
+    /// Also returns why this cluster cannot take the ACLs, if it cannot.
+    async fn add_acls(&self, survey: &mut Survey, link: &Link, source: &SourceMetadata) -> Option<String> {
         let (found, steps) = match self.survey_acls(link, source).await {
             Ok(surveyed) => surveyed,
-            Err(error) => return survey.not_copied.push(format!("ACLs: {error}")),
+            Err(error) => {
+                survey.not_copied.push(format!("ACLs: {error}"));
+                return None;
+            }
         };
-        survey.acls = found.acls.len();
+        let image = self.applied.image();
+        survey.memberships = found.acls.iter().filter(|acl| acl.is_membership()).count();
+        survey.acls = found.acls.len() - survey.memberships;
         if found.unknown > 0 {
             let count = found.unknown;
             survey
@@ -260,29 +268,50 @@ impl Mirrors {
         }
         survey.access_changes.extend(steps.effects.iter().map(|(acl, add)| AccessChange::acl(acl, *add).to_string()));
         survey.warnings.extend(steps.notes);
-        let image = self.applied.image();
         let others = image.topics.iter().filter(|topic| {
             InternalTopic::from_name(&topic.name).is_none()
                 && image.topics.mirrors().topic(topic.id).is_none_or(|copy| copy.mirror_id != link.mirror.id)
         });
         let others = others.map(|topic| topic.name.clone()).collect();
         let is_wide = |acl: &Acl| acl.pattern_type != PatternType::Literal || acl.resource_name == "*" || !acl.allows;
-        for (acl, _) in steps.effects.iter().filter(|(acl, _)| acl.resource_type == ResourceType::Topic && is_wide(acl))
-        {
-            let names: Vec<_> = literal_acls(acl, &others).map(|literal| literal.resource_name).collect();
-            let what = format!("the ACL \"{acl}\" also applies to topics outside the mirror");
-            survey.warnings.extend(note(&what, &names, "use --no-acls to set the ACLs yourself"));
+        let roles = RoleAcls::new(image.acls.iter());
+        for (acl, _) in steps.effects.iter().filter(|(acl, _)| acl.is_membership() || is_wide(acl)) {
+            let on_topics = roles.expand(acl).into_iter().filter(|it| it.resource_type == ResourceType::Topic);
+            let mut names = BTreeSet::new();
+            on_topics.for_each(|it| names.extend(literal_acls(&it, &others).map(|literal| literal.resource_name)));
+            let what = format!("the {} also applies to topics outside the mirror", acls::label(acl));
+            survey.warnings.extend(note(&what, &Vec::from_iter(names), "use --no-acls to set the ACLs yourself"));
         }
+        if !found.acls.is_empty() && self.config.current().security.access.is_none() {
+            return Some(NO_AUTHORIZER.to_owned());
+        }
+        found.require_level(&image).err().map(|error| format!("{error} Or leave the ACLs out with --no-acls."))
     }
 
     async fn add_settings(&self, survey: &mut Survey, link: &Link, source: &SourceMetadata) -> Result<(), MirrorError> {
         let plan = self.survey_settings(link, source).await?;
         survey.access_changes.extend(plan.described());
         survey.warnings.extend([plan.defects, plan.notes].concat());
-        let selected = standby::selected(&link.mirror);
-        survey.copies = selected.iter().map(|(word, _)| (*word).to_owned()).collect();
-        let lacks = |kind| selected.iter().all(|(_, copied)| *copied != kind);
+        let rules = self.survey_guardrails(link, source).await?;
+        survey.access_changes.extend(rules.effects.iter().map(ToString::to_string));
+        survey.warnings.extend(rules.notes);
+        survey.copies = standby::selected(&link.mirror).into_iter().map(str::to_owned).collect();
+        let lacks = |kind| !standby::kinds(&link.mirror).contains(&kind);
         let mut found = Vec::new();
+        match guardrails::read(link, source).await {
+            Ok(None) if guardrails::are_copied(&link.mirror) => {
+                let level = Gate::Guardrails.level();
+                survey
+                    .warnings
+                    .push(format!("only a goatQ source from format level {level} on has guardrails to copy"));
+            }
+            _ if guardrails::are_copied(&link.mirror) => {}
+            rules => {
+                let names =
+                    rules.map(|rules| Vec::from_iter(rules.iter().flatten().map(|it| format!("{}*", it.prefix))));
+                found.push(("guardrails", names.map(|names| note("guardrails", &names, "use --copy guardrails"))));
+            }
+        }
         if lacks(ConfigKind::ScramUser) {
             found.push(("SCRAM passwords", scram_users(link, source).await));
         }

@@ -32,6 +32,7 @@ mod cursor;
 mod defaults;
 mod fetcher;
 mod gaps;
+mod guardrails;
 mod handover;
 mod link;
 mod offsets;

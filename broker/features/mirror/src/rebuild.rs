@@ -7,15 +7,16 @@ use std::collections::BTreeSet;
 
 use goatq_config::schemas::TOPIC as SCHEMAS;
 use goatq_metadata::decide::mirrors::reversal::{Origin, promoted_mirrors};
-use goatq_metadata::decide::mirrors::{SettingChange, copied_settings};
+use goatq_metadata::decide::mirrors::{SettingChange, copied_guardrails, copied_settings};
 use goatq_metadata::image::{Acl, ConfigKind};
+use goatq_rpc::inventory::guardrail_name;
 use goatq_rpc::mirror::MirrorError;
 
 use crate::create::note;
 use crate::handover::Handover;
 use crate::link::Link;
 use crate::source::SourceMetadata;
-use crate::{Mirrors, access_keys, acls, standby};
+use crate::{Mirrors, access_keys, acls, guardrails, standby};
 
 impl Mirrors {
     /// Returns what a new mirror takes over, and says so in `warnings`.
@@ -68,8 +69,16 @@ impl Mirrors {
         if standby::kinds(&link.mirror).contains(&ConfigKind::ScramUser) {
             handover.access_keys.extend(access_keys::copied(&image, former.id).into_iter().map(str::to_owned));
         }
+        if guardrails::are_copied(&former) && guardrails::are_copied(&link.mirror) {
+            let rules = guardrails::read(link, source).await?.unwrap_or_default();
+            let owned: BTreeSet<_> =
+                mirrors.iter().flat_map(|it| copied_guardrails(&image, it.id).into_keys()).collect();
+            handover.guardrails = image.guardrails();
+            handover.guardrails.retain(|rule| rules.contains(rule) && !owned.contains(&rule.prefix));
+        }
         let settings = handover.marks.iter().map(|mark| mark.resource.to_string());
-        let taken: Vec<_> = settings.chain(handover.acls.iter().map(|acl| format!("ACL {acl}"))).collect();
+        let settings = settings.chain(handover.guardrails.iter().map(|rule| guardrail_name(&rule.prefix)));
+        let taken: Vec<_> = settings.chain(handover.acls.iter().map(acls::label)).collect();
         warnings.extend(note(
             "these copies of the promoted mirror follow the source again",
             &taken,

@@ -4,7 +4,7 @@
 //!
 //! 1. The new mirror gets the promoted one's selection, so it changes only what the other cluster has had a copy of.
 //! 2. [`topics`] keeps the common history, and sets aside the rest. It looks again once the topics are read-only.
-//! 3. [`access`] hands the ACLs, users, keys, quotas and queues over to the mirror.
+//! 3. [`access`] hands the ACLs, users, keys, quotas, guardrails and queues over to the mirror.
 //! 4. [`transactions`] aborts those that were left open here.
 //! 5. [`offsets`] replaces the groups' offsets, which may refer to records that were set aside.
 //!
@@ -32,6 +32,7 @@ use goatq_rpc::mirror::{
     COPY_PROPERTY, MirrorCall, MirrorError, PartitionReport, PromotedMirror, PromotedTopic, Reversal,
 };
 
+use super::access::AccessChange;
 use super::create::{note, validate};
 use super::link::{Link, shortened};
 use super::{Mirrors, access_keys, standby};
@@ -188,7 +189,7 @@ impl Mirrors {
             let link = Link::new(self, Arc::new(mirror.clone()))?;
             let mut report = Reversal {
                 source_cluster_id: source.cluster_id.clone(),
-                copies: standby::selected(&mirror).into_iter().map(|(word, _)| word.to_owned()).collect(),
+                copies: standby::selected(&mirror).into_iter().map(str::to_owned).collect(),
                 ..Reversal::default()
             };
             let topics = self.plan_reclaiming(&link, &source, &promoted, &mut report).await?;
@@ -215,6 +216,7 @@ impl Mirrors {
                 self.store(CreateMirror { mirror: mirror.clone(), replace: true, validate_only }).await?;
                 self.reclaim(mirror_id, &topics).await?;
             }
+            access.pinned.iter().for_each(|acl| self.audit(&link, &AccessChange::acl(acl, true)));
             self.hand_over(mirror_id, access).await?;
             self.reset_offsets(mirror_id, topics.ends).await?;
             mirror.properties.retain(|property| property.key != UNFINISHED);

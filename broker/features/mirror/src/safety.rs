@@ -21,6 +21,7 @@ pub type BrokerValues = BTreeMap<String, String>;
 
 /// Kafka describes the keys of its authorizer only if they are set, and then without a value.
 const HIDDEN: &str = "(set, but hidden)";
+const GROUPS_CLAIM: &str = "sasl.oauthbearer.groups.claim.name";
 const RETENTION: &str = "log.retention.ms";
 
 /// Which difference makes this cluster the less safe one.
@@ -43,10 +44,11 @@ const CLIENT_KEYS: &str = "connections.max. delegation.token. fetch.max. group. 
     sasl.oauthbearer. socket.request. ssl.client.auth ssl.principal. transactional.id.";
 
 /// Each key, with when it is weaker here and what follows from that.
-const SETTINGS: [(&str, Weaker, &str); 22] = [
+const SETTINGS: [(&str, Weaker, &str); 23] = [
     ("authorizer.class.name", Weaker::Is(""), "no ACL is enforced, so every client can read and write every topic"),
     ("allow.everyone.if.no.acl.found", Weaker::Is("true"), "every client can use a resource that has no ACL"),
     ("super.users", Weaker::Any, "other principals may bypass the ACLs"),
+    (GROUPS_CLAIM, Weaker::Is(""), "no ACL for a Group: principal applies, not even a DENY"),
     ("auto.create.topics.enable", Weaker::Is("true"), "a client can create a topic before the mirror copies it"),
     ("delete.topic.enable", Weaker::Is("true"), "topics can be deleted"),
     ("default.replication.factor", Weaker::Lower, "new topics survive fewer failures"),
@@ -121,7 +123,7 @@ pub(crate) fn compared_values(configs: &[DescribeConfigsResourceResult]) -> Brok
 fn value(values: &BrokerValues, key: &Key) -> Option<String> {
     let found = values.get(key.name).map(|value| describe::canonical(key, value));
     match (key.name, units(key.name)) {
-        ("authorizer.class.name" | "super.users", _) => Some(found.unwrap_or_default()),
+        ("authorizer.class.name" | "super.users" | GROUPS_CLAIM, _) => Some(found.unwrap_or_default()),
         ("allow.everyone.if.no.acl.found", _) => Some(found.unwrap_or_else(|| "false".to_owned())),
         (name, [(first, _), ..]) if name != *first => None,
         (_, units) => found.or_else(|| {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytestring::ByteString;
+use goatq_metadata::format::FORMAT_FEATURE;
 use goatq_metadata::record::MirrorRecord;
 use goatq_net::client::{Client, ClientError};
 use goatq_net::pool::{ConnectionPool, Resend};
@@ -212,6 +213,19 @@ impl Source {
         timestamp: i64,
     ) -> Result<EndOffsets, MirrorError> {
         Ok(found_offsets(self.send(address, &offsets_request(partitions, timestamp), LIST_OFFSETS_VERSION).await?))
+    }
+
+    /// Returns the source's format level, or `None` for Kafka.
+    pub(crate) async fn format_level(&self, address: &HostPort) -> Result<Option<i16>, MirrorError> {
+        let request = ApiVersionsRequest {
+            client_software_name: "goatq".into(),
+            client_software_version: env!("CARGO_PKG_VERSION").into(),
+            ..Default::default()
+        };
+        let response = self.send(address, &request, 3).await?;
+        check(response.error_code, ApiKey::ApiVersions)?;
+        let format = response.finalized_features.iter().find(|feature| feature.name == FORMAT_FEATURE);
+        Ok(format.map(|feature| feature.max_version_level))
     }
 
     /// Sends one of goatQ's own requests. Kafka closes the connection on it.

@@ -34,19 +34,20 @@ pub(crate) const RESOURCES_PER_REQUEST: usize = 100;
 
 type Values = BTreeMap<String, String>;
 
-/// Returns the kinds of settings that a mirror copies, each with its word.
-pub(crate) fn selected(mirror: &MirrorRecord) -> Vec<(&'static str, ConfigKind)> {
-    named(mirror.properties.iter().find(|entry| entry.key == COPY_PROPERTY).map_or("", |entry| &entry.value))
+/// Returns the names of what a mirror copies on request.
+pub(crate) fn selected(mirror: &MirrorRecord) -> Vec<&'static str> {
+    let words = mirror.properties.iter().find(|entry| entry.key == COPY_PROPERTY).map_or("", |entry| &entry.value);
+    let optional = StateKind::ALL.into_iter().filter(|kind| kind.in_mirror() == Carried::OnRequest);
+    optional.map(StateKind::name).filter(|name| words.split(',').any(|word| word == *name)).collect()
 }
 
-/// Returns the kinds in a comma-separated list, each with its word.
-pub fn named(words: &str) -> Vec<(&'static str, ConfigKind)> {
-    let named = KINDS.into_iter().map(|kind| (StateKind::from(kind).name(), kind));
-    named.filter(|(word, _)| words.split(',').any(|given| given == *word)).collect()
+/// Returns the kinds of resources that are among the names.
+pub fn named(names: &[impl AsRef<str>]) -> Vec<ConfigKind> {
+    KINDS.into_iter().filter(|kind| names.iter().any(|name| name.as_ref() == StateKind::from(*kind).name())).collect()
 }
 
 pub fn kinds(mirror: &MirrorRecord) -> Vec<ConfigKind> {
-    selected(mirror).into_iter().map(|(_, kind)| kind).collect()
+    named(&selected(mirror))
 }
 
 pub(crate) fn digest_of(value: &impl Serialize) -> String {

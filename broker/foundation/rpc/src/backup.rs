@@ -4,12 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use goatq_metadata::decide::backups::RecordBackup;
+use goatq_metadata::decide::guardrails::{Guardrail, GuardrailError};
+use goatq_metadata::decide::mirrors::needs_roles;
+use goatq_metadata::format::Gate;
 use goatq_metadata::image::{Acl, ConfigKind, ConfigResource};
 use goatq_protocol::Uuid;
 use goatq_protocol::wire::Message;
 use serde::{Deserialize, Serialize};
 
-use super::mirror::MirrorResponse;
+use super::inventory::{guardrail_bounds, guardrail_name};
+use super::mirror::{MirrorError, MirrorResponse, roles_need_upgrade};
 use super::restore::{Append, BeginRestore, TopicDescription};
 
 /// The private version of Envelope.
@@ -132,18 +136,41 @@ pub struct Site {
 pub struct Settings {
     /// Includes SCRAM credentials and quotas.
     pub configs: Vec<(ConfigResource, BTreeMap<String, String>)>,
+    /// Includes the memberships of roles.
     pub acls: Vec<Acl>,
     /// The encrypted access keys by id, as the metadata stores them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub access_keys: BTreeMap<String, String>,
+    /// Whether the cluster was at the level of roles. Below it, an ACL for a role or a group has no effect.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_roles: bool,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub guardrails: Vec<Guardrail>,
 }
 
 impl Settings {
+    /// Refuses the settings that a cluster at this format level would not enforce.
+    pub fn require_level(&self, level: i16) -> Result<(), MirrorError> {
+        if self.has_roles && level < Gate::Roles.level() && self.acls.iter().any(needs_roles) {
+            let refusal = roles_need_upgrade("The backup", level);
+            return Err(MirrorError::invalid(format!("{refusal} Or leave the ACLs out with --skip acls.")));
+        }
+        if !self.guardrails.is_empty() && level < Gate::Guardrails.level() {
+            let refusal = GuardrailError::FormatLevel(level);
+            return Err(MirrorError::invalid(format!("{refusal} Or leave them out with --skip guardrails.")));
+        }
+        Ok(())
+    }
+
+    pub fn memberships(&self) -> usize {
+        self.acls.iter().filter(|acl| acl.is_membership()).count()
+    }
+
     pub fn users(&self) -> usize {
         self.configs.iter().filter(|(resource, _)| resource.kind == ConfigKind::ScramUser).count()
     }
 
-    /// Describes each user, quota, access key and ACL, without a secret.
+    /// Describes each user, quota, access key, ACL, membership and guardrail, without a secret.
     pub fn access_changes(&self) -> Vec<String> {
         let configs = self.configs.iter().filter_map(|(resource, values)| match resource.kind {
             ConfigKind::ScramUser => Some(format!("create user {}", resource.name)),
@@ -151,6 +178,11 @@ impl Settings {
             _ => None,
         });
         let keys = self.access_keys.keys().map(|id| format!("{CREATE_KEY}{id}"));
-        configs.chain(keys).chain(self.acls.iter().map(|acl| format!("create ACL: {acl}"))).collect()
+        let kind = |acl: &Acl| if acl.is_membership() { "membership" } else { "ACL" };
+        let acls = self.acls.iter().map(|acl| format!("create {}: {acl}", kind(acl)));
+        let rules = self.guardrails.iter();
+        let rules =
+            rules.map(|rule| format!("create {}: {}", guardrail_name(&rule.prefix), guardrail_bounds(&rule.bounds)));
+        configs.chain(keys).chain(acls).chain(rules).collect()
     }
 }

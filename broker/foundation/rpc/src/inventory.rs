@@ -3,6 +3,7 @@
 //! Every match on [`StateKind`] is exhaustive, so a new kind needs an answer here and in `goatq cluster compare`. The
 //! tests of each procedure then fail until it carries what it claims to.
 
+use goatq_metadata::decide::guardrails::Bounds;
 use goatq_metadata::image::{ConfigKind, ConfigResource};
 
 /// A kind of cluster state.
@@ -18,9 +19,11 @@ pub enum StateKind {
     Users,
     AccessKeys,
     Tokens,
+    /// With the memberships of roles.
     Acls,
     Quotas,
     GroupConfigs,
+    Guardrails,
     /// Dynamic cluster-wide configs and client metrics subscriptions.
     ClusterConfigs,
     BrokerConfigs,
@@ -41,7 +44,7 @@ pub enum Carried {
 }
 
 impl StateKind {
-    pub const ALL: [Self; 15] = [
+    pub const ALL: [Self; 16] = [
         Self::Topics,
         Self::Records,
         Self::Schemas,
@@ -53,6 +56,7 @@ impl StateKind {
         Self::Acls,
         Self::Quotas,
         Self::GroupConfigs,
+        Self::Guardrails,
         Self::ClusterConfigs,
         Self::BrokerConfigs,
         Self::Owners,
@@ -73,6 +77,7 @@ impl StateKind {
             Self::Acls => "acls",
             Self::Quotas => "quotas",
             Self::GroupConfigs => "group-configs",
+            Self::Guardrails => "guardrails",
             Self::ClusterConfigs => "cluster-configs",
             Self::BrokerConfigs => "broker-configs",
             Self::Owners => "owners",
@@ -98,6 +103,7 @@ impl StateKind {
             | Self::Acls
             | Self::Quotas
             | Self::GroupConfigs
+            | Self::Guardrails
             | Self::ClusterConfigs => Carried::Yes,
             Self::AccessKeys => Carried::Encrypted,
             Self::Tokens => Carried::No("their owners must create new ones"),
@@ -110,7 +116,7 @@ impl StateKind {
     pub fn in_mirror(self) -> Carried {
         match self {
             Self::Topics | Self::Records | Self::Schemas | Self::Offsets | Self::Queues | Self::Acls => Carried::Yes,
-            Self::Users | Self::Quotas | Self::GroupConfigs => Carried::OnRequest,
+            Self::Users | Self::Quotas | Self::GroupConfigs | Self::Guardrails => Carried::OnRequest,
             Self::ClusterConfigs => Carried::No("set them with `goatq cluster config set`"),
             Self::Owners => Carried::No("after the promotion, run `goatq queue alter NAME --dead-letter-topic TOPIC`"),
             Self::AccessKeys | Self::Tokens | Self::BrokerConfigs | Self::StoreClaim => self.in_backup(),
@@ -130,6 +136,7 @@ impl StateKind {
             | Self::Tokens
             | Self::Quotas
             | Self::GroupConfigs
+            | Self::Guardrails
             | Self::ClusterConfigs
             | Self::BrokerConfigs
             | Self::StoreClaim => Carried::Yes,
@@ -148,6 +155,18 @@ impl StateKind {
         };
         Self::ALL.into_iter().filter_map(line).collect()
     }
+}
+
+/// Names a guardrail in a list of changes or differences.
+pub fn guardrail_name(prefix: &str) -> String {
+    format!("guardrail {prefix}*")
+}
+
+/// Lists the bounds that are set.
+pub fn guardrail_bounds(bounds: &Bounds) -> String {
+    let all = serde_json::to_value(bounds).unwrap_or_default();
+    let set = all.as_object().into_iter().flatten().filter(|(_, value)| !value.is_null() && **value != false);
+    set.map(|(key, value)| format!("{key}={}", value.to_string().trim_matches('"'))).collect::<Vec<_>>().join(" ")
 }
 
 impl From<ConfigKind> for StateKind {

@@ -8,6 +8,7 @@ use bytestring::ByteString;
 use goatq_metadata::SubmitError;
 use goatq_metadata::decide::mirrors::reversal::Origin;
 use goatq_metadata::decide::mirrors::{CreateMirror, Gaps, MirrorChangeError};
+use goatq_metadata::format::Gate;
 use goatq_metadata::image::{Acl, ConfigKind, ConfigResource};
 use goatq_metadata::record::MirrorRecord;
 use goatq_protocol::wire::Message;
@@ -17,7 +18,7 @@ use serde::{Deserialize, Serialize};
 
 /// The private version of Envelope.
 pub const VERSION: i16 = 10_000;
-/// The property of a mirror that lists which of `users`, `quotas` and `group-configs` it copies.
+/// The property of a mirror that lists which of `users`, `quotas`, `group-configs` and `guardrails` it copies.
 pub const COPY_PROPERTY: &str = "goatq.copy";
 /// The property with which a creation accepts pinned defaults and adopts none.
 pub const PIN_PROPERTY: &str = "goatq.pin.defaults";
@@ -83,6 +84,8 @@ pub enum MirrorCall {
     Remove(Remove),
     /// From a standby cluster: returns [`Exported`], without the settings if their digest is `known`.
     Export { kinds: Vec<ConfigKind>, known: String },
+    /// From a standby cluster: returns all guardrails.
+    Guardrails,
     /// Accepts the gaps of all topics, or of those that match a pattern. Returns a line for each partition.
     AcceptGaps { name: String, topics: Option<String> },
     /// Between brokers: returns the [`Readers`] of these topics that the broker coordinates.
@@ -131,6 +134,15 @@ impl MirrorError {
     }
 }
 
+/// Refuses to copy roles from `origin` into a cluster at a lower level.
+pub fn roles_need_upgrade(origin: &str, level: i16) -> MirrorError {
+    MirrorError::invalid(format!(
+        "{origin} has roles, or DENYs for groups, which need format level {}, but this cluster is at level {level}. \
+         Upgrade every node, then run `goatq cluster upgrade`.",
+        Gate::Roles.level()
+    ))
+}
+
 impl From<(ErrorCode, ByteString)> for MirrorError {
     fn from((code, message): (ErrorCode, ByteString)) -> Self {
         Self::new(code, message)
@@ -161,6 +173,8 @@ pub struct Survey {
     pub topics: BTreeMap<ByteString, i32>,
     pub groups: BTreeSet<ByteString>,
     pub acls: usize,
+    #[serde(default)]
+    pub memberships: usize,
     /// What the mirror cannot carry over.
     pub not_copied: Vec<String>,
     /// The words of [`COPY_PROPERTY`] that the broker knows.

@@ -54,6 +54,7 @@ pub enum Part {
     Acls,
     Quotas,
     Configs,
+    Guardrails,
 }
 
 /// What to back up or restore.
@@ -88,6 +89,7 @@ impl Selection {
 
     fn filter(&self, mut settings: Settings) -> Settings {
         settings.acls.retain(|_| self.has(Part::Acls));
+        settings.guardrails.retain(|_| self.has(Part::Guardrails));
         settings.access_keys.retain(|_, _| self.has(Part::Users));
         settings.configs.retain(|(resource, _)| match resource.kind {
             ConfigKind::ScramUser => self.has(Part::Users),

@@ -126,7 +126,8 @@ struct RestoreArgs {
     /// Override a config of every restored topic.
     #[arg(long, short, value_name = "KEY=VALUE", value_parser = parse::config)]
     config: Vec<(String, String)>,
-    /// Also restore these with only some topics, or into a cluster that is in use: users, acls, quotas or configs.
+    /// Also restore these with only some topics, or into a cluster that is in use: users, acls, quotas, configs or
+    /// guardrails.
     #[arg(long, value_name = "PARTS", value_delimiter = ',')]
     include: Vec<Part>,
     /// With --at, take from the backup before that time the records that were deleted before the next one.

@@ -28,6 +28,8 @@ use goatq_admin::Admin;
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
+const COPIED_KINDS: [&str; 4] = ["users", "quotas", "group-configs", "guardrails"];
+
 #[derive(Debug, Subcommand)]
 pub enum MirrorCommand {
     /// Start copying topics, group offsets and ACLs from a Kafka or goatQ cluster.
@@ -64,7 +66,7 @@ pub struct DeleteArgs {
     /// Also delete this cluster's copies of the topics that are not promoted.
     #[arg(long)]
     delete_topics: bool,
-    /// Keep all the ACLs, users, quotas and group configs that the mirror copied.
+    /// Keep all the ACLs, roles, users, quotas, group configs and guardrails that the mirror copied.
     #[arg(long)]
     keep_access: bool,
     /// List what would be deleted and what would stay, and change nothing.
@@ -91,11 +93,11 @@ pub struct CreateArgs {
     /// Groups whose offsets to copy.
     #[arg(long, value_name = "PATTERNS", default_value = ".*")]
     groups: Vec<String>,
-    /// Do not copy ACLs.
+    /// Do not copy ACLs and roles.
     #[arg(long)]
     no_acls: bool,
     /// Also copy these from a goatQ source, separated by commas.
-    #[arg(long, value_name = "KINDS", value_delimiter = ',', value_parser = ["users", "quotas", "group-configs"])]
+    #[arg(long, value_name = "KINDS", value_delimiter = ',', value_parser = COPIED_KINDS)]
     copy: Vec<String>,
     /// If the mirror exists, replace all its settings, for example to change a password.
     #[arg(long)]
@@ -229,6 +231,8 @@ fn as_planned(change: &str) -> String {
         Some(("altered", what)) => format!("would alter {what}"),
         Some(("deleted", what)) => format!("would delete {what}"),
         Some(("revoked", what)) => format!("would revoke {what}"),
+        Some(("added", what)) => format!("would add {what}"),
+        Some(("removed", what)) => format!("would remove {what}"),
         _ => change.to_owned(),
     }
 }
@@ -303,12 +307,17 @@ async fn create(client: &ClientArgs, admin: &Admin, arguments: &CreateArgs) -> a
         let topics = survey.topics.iter().filter(|_| arguments.dry_run);
         let topics: Vec<_> = topics.map(|(name, partitions)| format!("{name}: {partitions} partition(s)")).collect();
         format!(
-            "Mirror {} {} {} new topic(s), {} group(s) and {} ACL(s) from cluster {}.\n{}{}{}{}{}{}{}{}{}",
+            "Mirror {} {} {} new topic(s), {} group(s) and {} ACL(s){} from cluster {}.\n{}{}{}{}{}{}{}{}{}",
             arguments.name,
             if arguments.dry_run { "would copy" } else { "is copying" },
             survey.topics.len(),
             survey.groups.len(),
             survey.acls,
+            if survey.memberships > 0 {
+                format!(", with {} membership(s),", survey.memberships)
+            } else {
+                String::new()
+            },
             survey.source_cluster_id.escape_debug(),
             section("Settle these first, or accept differing defaults with --pin-defaults", &survey.blockers),
             section("Risks", &risks),

@@ -5,7 +5,9 @@
 
 mod acls;
 mod gaps;
+mod guardrails;
 pub mod reversal;
+mod roles;
 mod settings;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,6 +17,7 @@ use goatq_protocol::Uuid;
 use serde::{Deserialize, Serialize};
 
 use super::configs::{ConfigChange, IncrementalAlterConfigs};
+use super::guardrails::Guardrail;
 use super::partitions::{CreatePartitions, MorePartitions};
 use super::topics::{CreateTopics, NewTopic};
 use super::{Command, Context, Decision};
@@ -25,6 +28,8 @@ use crate::record::{
 };
 pub use acls::{copied_acls, is_shared_acl, literal_acls, promoted_topics};
 pub use gaps::{CaughtUp, GapChange, Gaps};
+pub use guardrails::{GuardrailPlan, copied_guardrails};
+pub use roles::{RoleAcls, needs_roles};
 pub use settings::{SettingChange, copied_settings};
 
 /// Most mirrors in a cluster.
@@ -169,6 +174,10 @@ pub enum MirrorChange {
     Reclaim(Vec<reversal::Reclaimed>),
     /// Lets the mirror delete these ACLs, as if it had copied them.
     TakeOverAcls(Vec<Acl>),
+    /// Makes the guardrails follow these, which are all of the source's.
+    Guardrails(Vec<Guardrail>),
+    /// Lets the mirror change these guardrails, as if it had copied them.
+    TakeOverGuardrails(Vec<Guardrail>),
 }
 
 type Changed = Result<Decision<Vec<String>>, MirrorChangeError>;
@@ -221,6 +230,8 @@ fn change(mirror_id: Uuid, change: MirrorChange, cx: &mut Context<'_>) -> Change
         }
         MirrorChange::Reclaim(topics) => reversal::reclaim(image, mirror_id, &topics)?,
         MirrorChange::TakeOverAcls(taken) => acls::take_over(image, mirror_id, &taken),
+        MirrorChange::TakeOverGuardrails(taken) => guardrails::mark(mirror_id, &taken),
+        MirrorChange::Guardrails(rules) => return Ok(guardrails::follow(mirror_id, &rules, cx)),
         MirrorChange::Acls(changes) => acls::change(image, mirror, &changes),
         MirrorChange::Stop(topic_id, partitions) => {
             let mut topic = read_only(image, mirror_id, topic_id).ok_or(MirrorChangeError::TopicsChanged)?.clone();
@@ -329,6 +340,7 @@ fn delete(
     records.extend(gaps::remove(image, mirror.id, |_| true));
     records.extend(acls::release(image, mirror.id, keeps));
     records.extend(settings::release(image, mirror.id));
+    records.extend(guardrails::release(image, mirror.id));
     records.push(MirrorRecord { id: mirror.id, removed: true, ..MirrorRecord::default() }.into());
     Ok(records)
 }

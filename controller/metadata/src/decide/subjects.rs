@@ -39,6 +39,7 @@ subjects! {
     LOG_STARTS: <(Uuid, i32), LogStart> = "log-start", Plain;
     MIRROR_ACLS: <Acl, String> = "mirror-acls", Plain;
     MIRROR_GAPS: <(Uuid, i32), Gaps> = "mirror-gaps", Plain;
+    MIRROR_GUARDRAILS: <String, Bounds> = "mirror-guardrails", Plain;
     MIRROR_OWNER: <Uuid, String> = "mirror-owner", Plain;
     MIRROR_SETTINGS: <ConfigResource, String> = "mirror-settings", Plain;
     MOVE_TASKS: <Uuid, String> = "sqs-move-tasks", Plain;

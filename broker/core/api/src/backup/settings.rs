@@ -1,4 +1,5 @@
-//! Exports and imports users, quotas, ACLs, and the configs of groups and the cluster. An import overwrites nothing.
+//! Exports and imports users, quotas, ACLs, guardrails, and the configs of groups and the cluster. An import overwrites
+//! nothing.
 
 use std::collections::BTreeSet;
 
@@ -9,13 +10,16 @@ use goatq_config::validator::TableValidator;
 use goatq_metadata::decide::ConfigValidator;
 use goatq_metadata::decide::acls::CreateAcls;
 use goatq_metadata::decide::configs::{ConfigChange, ConfigOperation, IncrementalAlterConfigs};
+use goatq_metadata::decide::guardrails::ChangeGuardrails;
+use goatq_metadata::decide::mirrors::RoleAcls;
 use goatq_metadata::decide::owners::ConfigUpdate;
+use goatq_metadata::format::Gate;
 use goatq_metadata::image::{ConfigKind, ConfigResource};
 use goatq_mirror::restore::limit_min_isr;
 use goatq_node::Node;
 use goatq_protocol::ErrorCode;
 use goatq_rpc::backup::Settings;
-use goatq_rpc::inventory::{Carried, StateKind};
+use goatq_rpc::inventory::{Carried, StateKind, guardrail_bounds, guardrail_name};
 use goatq_rpc::mirror::MirrorError;
 
 use crate::RequestContext;
@@ -43,6 +47,8 @@ pub(super) fn export(node: &Node) -> Settings {
         configs: configs.filter(|(_, values)| !values.is_empty()).collect(),
         acls: image.acls.iter().cloned().collect(),
         access_keys: AccessKey::export(&image),
+        guardrails: image.guardrails(),
+        has_roles: image.features.allows(Gate::Roles),
     }
 }
 
@@ -102,6 +108,11 @@ pub(super) fn missing(node: &Node, mut settings: Settings, restored: &BTreeSet<S
         resources.push((resource, values));
     }
     settings.acls.retain(|acl| !image.acls.contains(acl));
+    for own in image.guardrails() {
+        if settings.guardrails.extract_if(.., |rule| rule.prefix == own.prefix).any(|rule| rule != own) {
+            warnings.push(format!("{}: kept this cluster's, which differs", guardrail_name(&own.prefix)));
+        }
+    }
     settings.access_keys.retain(|id, stored| {
         let imported = || AccessKey::import(id, stored, node.config.keyring());
         AccessKey::find(&image, id).is_none()
@@ -116,6 +127,7 @@ pub(super) async fn import(
     settings: Settings,
     restored: &BTreeSet<String>,
 ) -> Result<Vec<String>, MirrorError> {
+    settings.require_level(cx.node.image().features.format_level())?;
     let (settings, mut warnings) = missing(&cx.node, settings, restored);
     let set = |(key, value): (&String, &String)| ConfigChange {
         key: key.as_str().into(),
@@ -136,8 +148,10 @@ pub(super) async fn import(
             }
         }
     }
-    for acls in settings.acls.chunks(PER_REQUEST) {
-        cx.node.submit(CreateAcls { acls: acls.to_vec() }).await?.map_err(MirrorError::invalid)?;
+    let roles = RoleAcls::new(cx.node.image().acls.iter().chain(&settings.acls));
+    for request in roles.in_safe_order(settings.acls.into_iter().map(|acl| (acl, true)).collect(), PER_REQUEST) {
+        let acls: Vec<_> = request.into_iter().map(|(acl, _)| acl).collect();
+        cx.node.submit(CreateAcls { acls: acls.clone() }).await?.map_err(MirrorError::invalid)?;
         acls.iter().for_each(|acl| cx.log_acl_change(acl, true));
     }
     for (id, stored) in &settings.access_keys {
@@ -145,6 +159,14 @@ pub(super) async fn import(
         match cx.node.submit(key.creation(id)).await? {
             Ok(()) => cx.log_change("created access key", id, format_args!("for {}", key.principal)),
             Err(error) => warnings.push(format!("access key {id}: not restored: {error}")),
+        }
+    }
+    if !settings.guardrails.is_empty() {
+        match cx.node.submit(ChangeGuardrails { set: settings.guardrails.clone(), delete: Vec::new() }).await? {
+            Ok(()) => settings.guardrails.iter().for_each(|rule| {
+                cx.log_change("created", &guardrail_name(&rule.prefix), guardrail_bounds(&rule.bounds));
+            }),
+            Err(error) => warnings.push(format!("guardrails: not restored: {error}")),
         }
     }
     Ok(warnings)

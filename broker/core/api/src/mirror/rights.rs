@@ -49,6 +49,7 @@ pub(super) async fn check(cx: &RequestContext, call: &MirrorCall) -> Result<(), 
         MirrorCall::Remove(_)
         | MirrorCall::Status { .. }
         | MirrorCall::Export { .. }
+        | MirrorCall::Guardrails
         | MirrorCall::Promoted { .. }
         | MirrorCall::ResetOffsets { .. }
         | MirrorCall::AcceptGaps { .. }
@@ -64,7 +65,7 @@ pub(super) fn check_reversal(cx: &RequestContext, plan: &Reversal) -> Result<(),
     if !plan.set_aside.is_empty() && !cx.node.config.current().topics.delete_enable {
         return Err(MirrorError::invalid("The reversal must set topics aside, but delete.topic.enable is false."));
     }
-    check_settings(cx, &standby::named(&plan.copies.join(",")).into_iter().map(|(_, kind)| kind).collect::<Vec<_>>())?;
+    check_settings(cx, &standby::named(&plan.copies))?;
     for topic in plan.kept.iter().chain(plan.set_aside.keys()) {
         [Write, Delete, AlterConfigs].into_iter().try_for_each(|right| cx.require_on_topic(right, topic, ACTION))?;
     }
@@ -80,7 +81,7 @@ pub(super) fn check_reversal(cx: &RequestContext, plan: &Reversal) -> Result<(),
     Ok(())
 }
 
-/// Checks the rights for the kinds of settings that a standby copies. ALTER on the cluster covers users.
+/// Checks the rights for the kinds of settings that a standby copies. ALTER on the cluster covers users and guardrails.
 fn check_settings(cx: &RequestContext, kinds: &[ConfigKind]) -> Result<(), WireError> {
     if kinds.contains(&ConfigKind::Group) {
         cx.require_on_group(AlterConfigs, "*", "Copying group configs")?;

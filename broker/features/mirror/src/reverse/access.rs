@@ -1,5 +1,5 @@
-//! Marks this cluster's ACLs, users, access keys, quotas and group configs as a reversed mirror's copies, so that they
-//! follow its source.
+//! Marks this cluster's ACLs, users, access keys, quotas, group configs and guardrails as a reversed mirror's copies,
+//! so that they follow its source.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +8,8 @@ use goatq_auth::access_keys::AccessKey;
 use goatq_auth::keyring::is_encrypted;
 use goatq_config::internal_topic::InternalTopic;
 use goatq_config::queue::GroupQueue;
-use goatq_metadata::decide::mirrors::{SettingChange, literal_acls};
+use goatq_metadata::decide::guardrails::{ChangeGuardrails, Guardrail};
+use goatq_metadata::decide::mirrors::{RoleAcls, SettingChange, literal_acls};
 use goatq_metadata::image::{Acl, ConfigKind, MetadataImage, PatternType, ResourceType};
 use goatq_rpc::inventory::{Carried, StateKind};
 use goatq_rpc::mirror::{MirrorError, PromotedMirror, Reversal};
@@ -19,7 +20,7 @@ use crate::handover::Handover;
 use crate::link::Link;
 use crate::offsets::{is_share_group, list_groups};
 use crate::source::SourceMetadata;
-use crate::{Mirrors, access_keys, acls, standby};
+use crate::{Mirrors, access_keys, acls, guardrails, standby};
 
 struct Planner<'a> {
     link: &'a Link,
@@ -59,24 +60,34 @@ impl Planner<'_> {
             .filter(|name| !carried.contains(*name) && !self.report.set_aside.contains_key(*name))
             .cloned()
             .collect();
-        for acl in
-            image.acls.iter().filter(|acl| acls::is_selected(link, acl) && !others.contains(&mirrors.owner_of(acl)))
-        {
+        let stays = |acl: &Acl| {
             let is_own_group = acl.resource_type == ResourceType::Group
                 && acl.pattern_type == PatternType::Literal
                 && acl.resource_name != "*"
                 && !link.groups.matches(&acl.resource_name);
             // A grant that also covers the source's topics must end when the source revokes it.
-            if is_own_group || (covers(acl, &staying) && !(acl.allows && covers(acl, &carried))) {
+            is_own_group || (covers(acl, &staying) && !(acl.allows && covers(acl, &carried)))
+        };
+        let roles = RoleAcls::new(image.acls.iter());
+        let mut pinned = BTreeSet::new();
+        for acl in
+            image.acls.iter().filter(|acl| acls::is_selected(link, acl) && !others.contains(&mirrors.owner_of(acl)))
+        {
+            let is_revoked = !source.contains(acl);
+            if stays(acl) {
                 let warning = || format!("an ACL that the source lacks stays for what the mirror does not copy: {acl}");
-                self.report.warnings.extend((!source.contains(acl)).then(warning));
-            } else if self.follows(Some(&acl.principal), (!source.contains(acl)).then(|| AccessChange::acl(acl, false)))
-            {
+                self.report.warnings.extend(is_revoked.then(warning));
+            } else if self.follows(Some(&acl.principal), is_revoked.then(|| AccessChange::acl(acl, false))) {
                 self.handover.acls.push(acl.clone());
+                // The source may end a membership later, and must not lift a DENY outside the mirror that way.
+                pinned.extend(roles.expand(acl).into_iter().filter(|it| stays(it) && (is_revoked || !it.allows)));
             }
         }
+        self.handover.pinned.extend(pinned.into_iter().filter(|acl| !image.acls.contains(acl)));
+        let pins = self.handover.pinned.iter().map(|acl| AccessChange::acl(acl, true).to_string());
+        self.report.access_changes.extend(pins);
         let added = source.iter().filter(|acl| !image.acls.contains(acl));
-        let wider = added.clone().filter(|acl| covers(acl, &staying));
+        let wider = added.clone().filter(|acl| roles.expand(acl).iter().any(|it| covers(it, &staying)));
         self.report
             .warnings
             .extend(wider.map(|acl| format!("the source's ACL also applies to topics outside the mirror: {acl}")));
@@ -101,6 +112,14 @@ impl Planner<'_> {
                 self.handover.marks.push(SettingChange::new(resource.clone(), local.clone(), local.clone(), mark));
             }
         }
+    }
+
+    fn add_guardrails(&mut self, source: Vec<Guardrail>) -> Result<(), MirrorError> {
+        self.handover.guardrails = self.image.guardrails();
+        let delete = self.handover.guardrails.iter().map(|rule| rule.prefix.clone()).collect();
+        let changes = guardrails::describe(self.image, &ChangeGuardrails { set: source, delete })?;
+        self.report.access_changes.extend(changes.iter().map(ToString::to_string));
+        Ok(())
     }
 
     fn was_copied(&self, queue: &GroupQueue) -> bool {
@@ -186,9 +205,15 @@ impl Mirrors {
         let operators = self.operators(&image, principal);
         let mut planner = Planner { link, image: &image, operators, handover: Handover::default(), report };
         let source_acls = acls::read(link, source).await?;
-        source_acls.iter().for_each(|found| planner.add_acls(&found.acls));
+        if let Some(found) = &source_acls {
+            found.require_level(&image)?;
+            planner.add_acls(&found.acls);
+        }
         let settings = standby::read(link, source).await?;
         planner.add_settings(&settings, &shares);
+        if guardrails::are_copied(&link.mirror) {
+            planner.add_guardrails(guardrails::read(link, source).await?.unwrap_or_default())?;
+        }
         planner.add_keys(&promoted.access_keys, &settings);
         planner.add_revocations(promoted, self.survey_settings(link, source).await?);
 

@@ -13,7 +13,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use goatq_config::queue::{kept_letters, registry};
 use goatq_config::schemas;
 use goatq_config::tiering::is_tiering_key;
-use goatq_rpc::inventory::StateKind;
+use goatq_rpc::inventory::{StateKind, guardrail_bounds, guardrail_name};
 use serde::Serialize;
 
 use super::manifest::TopicCopy;
@@ -117,6 +117,10 @@ async fn inventory(side: &Side<'_>, options: &CompareOptions, meter: &Meter) -> 
             StateKind::Acls => {
                 let state = if side.site.lacks_authorizer { "not enforced" } else { "exists" };
                 items.extend(side.manifest.settings.acls.iter().map(|acl| (acl.to_string(), state.into())))
+            }
+            StateKind::Guardrails => {
+                let rules = side.manifest.settings.guardrails.iter();
+                items.extend(rules.map(|rule| (guardrail_name(&rule.prefix), guardrail_bounds(&rule.bounds))));
             }
             // These belong to one cluster.
             StateKind::Tokens | StateKind::BrokerConfigs | StateKind::Owners | StateKind::StoreClaim => continue,

@@ -95,6 +95,7 @@ pub struct Overview {
     pub partitions: usize,
     pub(crate) users: usize,
     pub(crate) acls: usize,
+    pub(crate) memberships: usize,
     /// Includes the segments that it shares with other backups.
     pub bytes: u64,
 }
@@ -173,7 +174,8 @@ impl Manifest {
             topics: self.user_topics().map(|topic| topic.description.name.clone()).collect(),
             partitions: self.user_topics().map(|topic| topic.description.leader_epochs.len()).sum(),
             users: self.settings.users(),
-            acls: self.settings.acls.len(),
+            acls: self.settings.acls.len() - self.settings.memberships(),
+            memberships: self.settings.memberships(),
             bytes: self.bytes(),
         }
     }

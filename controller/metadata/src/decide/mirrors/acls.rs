@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use bytestring::ByteString;
 use goatq_protocol::Uuid;
 
+use super::RoleAcls;
 use crate::decide::acls::{acl_body, acl_record};
 use crate::decide::subjects::MIRROR_ACLS;
 use crate::image::{Acl, MetadataImage, PatternType, ResourceType};
@@ -79,17 +80,20 @@ fn give_up(image: &MetadataImage, mirror_id: Uuid, acl: &Acl) -> Vec<MetadataRec
 /// Creates (`true`) and gives up (`false`) ACLs. Skips a change that would alter the access to a promoted topic.
 pub(super) fn change(image: &MetadataImage, mirror: &MirrorRecord, changes: &[(Acl, bool)]) -> Vec<MetadataRecord> {
     let promoted = promoted_topics(image, mirror.id);
-    let none = BTreeSet::new();
+    let roles = if promoted.is_empty() { RoleAcls::default() } else { RoleAcls::new(image.acls.iter()) };
     let mut records = Vec::new();
     for (acl, add) in changes {
-        let mut on_promoted =
-            literal_acls(acl, if acl.resource_type == ResourceType::Topic { &promoted } else { &none });
+        let mut on_topics = roles.expand(acl).into_iter().filter(|it| it.resource_type == ResourceType::Topic);
+        let remains = |other: &Acl| other != acl && image.acls.contains(other);
         if !add {
-            if is_shared_acl(image, mirror.id, acl) || on_promoted.all(|own| own != *acl && image.acls.contains(&own)) {
+            let is_replaced = |it: Acl| remains(&it) || literal_acls(&it, &promoted).all(|own| remains(&own));
+            if is_shared_acl(image, mirror.id, acl) || on_topics.all(is_replaced) {
                 records.extend(give_up(image, mirror.id, acl));
             }
         } else if !image.acls.contains(acl) {
-            records.extend(on_promoted.next().map_or_else(|| own(image, mirror.id, acl), |_| Vec::new()));
+            if on_topics.all(|it| literal_acls(&it, &promoted).next().is_none()) {
+                records.extend(own(image, mirror.id, acl));
+            }
         } else if image.topics.mirrors().owner_of(acl).is_some_and(|id| id != mirror.id) {
             records.push(MIRROR_ACLS.of_mirror(mirror.id).set(acl, Some(&String::new())));
         }

@@ -1,6 +1,7 @@
 use super::*;
 use crate::decide::any_config::AnyConfig;
 use crate::decide::configs::ConfigOperation;
+use crate::decide::guardrails::{Bounds, ChangeGuardrails};
 use crate::decide::topics::{DeleteTopics, TopicReference};
 use crate::decide::{TopicDefaults, acls::CreateAcls};
 use crate::entropy::Entropy;
@@ -117,6 +118,45 @@ fn a_stale_broker_cannot_change_the_access_to_a_promoted_topic() {
     cluster.run(CreateAcls { acls: vec![acl("a")] }).unwrap();
     cluster.change(MirrorChange::Acls(vec![(acl("*"), false)])).unwrap();
     assert_eq!(Vec::from_iter(cluster.image.acls.iter()), [&acl("a")]);
+}
+
+#[test]
+fn a_stale_broker_cannot_change_who_has_a_role_on_a_promoted_topic() {
+    let mut cluster = Cluster::with_mirror();
+    replay(&mut cluster.image, &FormatLevelRecord { level: 6 }.into()).unwrap();
+    let id = cluster.add("a").unwrap();
+    let member = Acl::membership("r", "User:a");
+    let of_role = Acl { principal: "Role:r".into(), ..acl("*") };
+    cluster.change(MirrorChange::Acls(vec![(member.clone(), true), (of_role, true)])).unwrap();
+    cluster.change(MirrorChange::Promote { topics: vec![(id, vec![0])], whole: false }).unwrap();
+    let before = cluster.image.clone();
+    cluster.change(MirrorChange::Acls(vec![(member.clone(), false), (Acl::membership("r", "User:b"), true)])).unwrap();
+    assert_eq!(cluster.image, before);
+    cluster.run(CreateAcls { acls: vec![acl("a")] }).unwrap();
+    cluster.change(MirrorChange::Acls(vec![(member.clone(), false)])).unwrap();
+    assert!(!cluster.image.acls.contains(&member));
+}
+
+#[test]
+fn a_mirror_changes_only_the_guardrails_that_are_as_it_copied_them() {
+    let mut cluster = Cluster::with_mirror();
+    let rules = |rules: &[(&str, u64)]| {
+        let bounds = |most: &u64| Bounds { max_partitions: Some(*most), ..Bounds::default() };
+        Vec::from_iter(rules.iter().map(|(prefix, most)| Guardrail { prefix: (*prefix).into(), bounds: bounds(most) }))
+    };
+    let first = MirrorChange::Guardrails(rules(&[("", 1), ("changed", 1), ("deleted", 1), ("ends", 1), ("own", 1)]));
+    assert!(cluster.change(first.clone()).unwrap()[0].contains("goatq cluster upgrade"));
+    replay(&mut cluster.image, &FormatLevelRecord { level: 6 }.into()).unwrap();
+    cluster.run(ChangeGuardrails { set: rules(&[("own", 9)]), delete: Vec::new() }).unwrap();
+    cluster.change(first).unwrap();
+    cluster.run(ChangeGuardrails { set: rules(&[("changed", 9)]), delete: vec!["deleted".into()] }).unwrap();
+    cluster.change(MirrorChange::Guardrails(rules(&[("", 2), ("deleted", 2), ("own", 2)]))).unwrap();
+    assert_eq!(cluster.image.guardrails(), rules(&[("", 2), ("changed", 9), ("own", 9)]));
+    cluster.change(MirrorChange::TakeOverGuardrails(rules(&[("own", 9)]))).unwrap();
+    cluster.change(MirrorChange::Guardrails(rules(&[("", 2)]))).unwrap();
+    cluster.change(MirrorChange::Delete { topics: false }).unwrap();
+    assert_eq!(cluster.image.guardrails(), rules(&[("", 2), ("changed", 9)]));
+    assert_eq!(cluster.image.annotations().iter().count(), 2);
 }
 
 #[test]

@@ -58,6 +58,7 @@ fn stored_strings_stay_as_released() {
         pin(LOG_STARTS, ["log-start", "$ID/3", r#"{"offset":7,"leader_epoch":1}"#]),
         pin(MIRROR_ACLS.of_mirror(id), ["mirror-acls/$ID", acl, ""]),
         pin(MIRROR_GAPS.of_mirror(id), ["mirror-gaps/$ID", "$ID/3", gaps]),
+        pin(MIRROR_GUARDRAILS.of_mirror(id), ["mirror-guardrails/$ID", "pay.", bounds]),
         pin(MIRROR_OWNER, ["mirror-owner", "$ID", "{}"]),
         pin(MIRROR_SETTINGS.of_mirror(id), ["mirror-settings/$ID", r#"{"kind":"Group","name":"jobs"}"#, "ab12"]),
         pin(MOVE_TASKS, ["sqs-move-tasks", "$ID", "[]"]),

@@ -10,7 +10,7 @@ use goatq_rpc::backup::{BackupCall, CREATE_KEY, Settings};
 use super::denials;
 use super::plan::Plan;
 use crate::backup::calls::is_unknown_call;
-use crate::backup::{Part, Selection};
+use crate::backup::{Part, Selection, failed};
 use crate::{Admin, ErrorKind, Result};
 
 /// The settings that a restore sends.
@@ -32,21 +32,23 @@ impl Admin {
         let replaces_cluster = is_whole && self.is_unused(plan).await?;
         let is_implied =
             |part| if matches!(part, Part::Users | Part::Acls) { replaces_cluster } else { topics.is_empty() };
-        let parts = [Part::Users, Part::Acls, Part::Quotas, Part::Configs].into_iter();
+        let parts = [Part::Users, Part::Acls, Part::Quotas, Part::Configs, Part::Guardrails].into_iter();
         let unasked = parts.filter(|part| !is_implied(*part) && !options.included.contains(part));
         let skipped = skipped.iter().copied().chain(unasked).collect();
         let mut settings =
             Selection { topics: Vec::new(), excluded_topics: Vec::new(), skipped }.filter(stored.clone());
         let selected = options.selection.filter(stored.clone());
         let users = selected.users() - settings.users();
-        let acls = selected.acls.len() - settings.acls.len();
+        let memberships = selected.memberships() - settings.memberships();
+        let acls = selected.acls.len() - settings.acls.len() - memberships;
         let keys = selected.access_keys.len() - settings.access_keys.len();
-        let warning = (topics.is_empty() && users + keys + acls > 0).then(|| {
+        let warning = (topics.is_empty() && users + keys + memberships + acls > 0).then(|| {
             let keys = if keys > 0 { format!(", access keys ({keys})") } else { String::new() };
+            let roles = if memberships > 0 { format!(", memberships ({memberships})") } else { String::new() };
             let reason = if is_whole { "this cluster is in use" } else { "it covers only some topics" };
             format!(
-                "the restore leaves out the backup's users ({users}){keys} and ACLs ({acls}), because {reason}; to \
-                 restore them, use --include users,acls"
+                "the restore leaves out the backup's users ({users}){keys}{roles} and ACLs ({acls}), because \
+                 {reason}; to restore them, use --include users,acls"
             )
         });
         // A queue without its configs would discard its dead letters.
@@ -73,6 +75,8 @@ impl Admin {
         }
         let denials = self.plan_denials(plan).await?;
         denials::add(&mut settings, &denials);
+        // Checked here, because a broker of an earlier release cannot parse what needs a later level.
+        settings.require_level(self.format_levels().await?.0).map_err(failed)?;
         let call = BackupCall::PreviewAccess(settings.clone());
         let changes = match self.backup_call_any(&call).await {
             Err(error) if is_unknown_call(&error) => settings.access_changes(),

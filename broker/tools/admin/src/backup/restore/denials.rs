@@ -1,6 +1,9 @@
 //! Gives a topic that is restored under a new name the DENY rules of its old name.
 
+use std::collections::BTreeSet;
+
 use goatq_metadata::decide::acls::escaped_denials;
+use goatq_metadata::decide::mirrors::RoleAcls;
 use goatq_metadata::image::{self, AclOperation};
 use goatq_protocol::ErrorCode;
 use goatq_rpc::backup::{BackupCall, Settings};
@@ -27,7 +30,36 @@ impl Admin {
             acls => acls?.iter().map(Acl::to_stored).collect::<Result<_>>()?,
         };
         let stored = if plan.options.selection.has(Part::Acls) { &plan.manifest.settings.acls[..] } else { &[] };
-        Ok(escaped_denials(&current, stored, &topic.description.name, new))
+        let old = &topic.description.name;
+        let former = self.with_former_members(escaped_denials(&[], stored, old, old), stored).await?;
+        Ok(escaped_denials(&current, &former, old, new))
+    }
+
+    /// Adds a rule for each member that a denied role has only in the `stored` ACLs. To restore the membership instead
+    /// would also bring back the role's grants.
+    async fn with_former_members(
+        &self,
+        mut denials: Vec<image::Acl>,
+        stored: &[image::Acl],
+    ) -> Result<Vec<image::Acl>> {
+        let roles = RoleAcls::new(&denials);
+        let mut denied: BTreeSet<_> =
+            stored.iter().filter(|it| it.is_membership() && !roles.expand(it).is_empty()).collect();
+        if !denied.is_empty() {
+            for membership in self.stored_memberships().await? {
+                denied.remove(&membership);
+            }
+        }
+        denials.extend(denied.into_iter().flat_map(|membership| roles.expand(membership)));
+        Ok(denials)
+    }
+
+    /// Returns none from a cluster that cannot have any.
+    pub(in crate::backup) async fn stored_memberships(&self) -> Result<Vec<image::Acl>> {
+        match self.memberships().await {
+            Err(error) if error.code == Some(ErrorCode::SecurityDisabled) => Ok(Vec::new()),
+            acls => acls?.iter().map(Acl::to_stored).collect(),
+        }
     }
 
     /// Creates the rules before their topic, so that every broker has them when it gets the topic. Those against

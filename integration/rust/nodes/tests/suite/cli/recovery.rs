@@ -1,6 +1,7 @@
 //! The state around the records, in restores and standbys, and `goatq cluster compare`.
 
 mod fail_back;
+mod roles;
 mod secrets;
 mod share_groups;
 mod sites;
@@ -14,11 +15,11 @@ use super::schemas::REGISTRY;
 use super::security::Secured;
 use super::*;
 
-const MIRROR_ALL: &str = "--copy users,quotas,group-configs";
+const MIRROR_ALL: &str = "--copy users,quotas,group-configs,guardrails";
 const REVOCATIONS: [&str; 2] = ["user delete u1 -y", "acl delete --principal u1 -y"];
 
 /// A command and its input for each kind of state that is compared. `@` stands for a number.
-const CHANGES: [(&str, &str, &str); 11] = [
+const CHANGES: [(&str, &str, &str); 12] = [
     ("topics", "topic alter t -c max.message.bytes=@00000", ""),
     ("records", "topic produce t", "value @"),
     ("schemas", "schema register s@ - --type avro", r#"{"type": "fixed", "name": "F", "size": @}"#),
@@ -28,6 +29,7 @@ const CHANGES: [(&str, &str, &str); 11] = [
     ("acls", "acl create --allow-principal u@ --operation Read --topic t", ""),
     ("quotas", "quota set --user u producer_byte_rate=@000", ""),
     ("group-configs", "cluster config set --group g@ share.auto.offset.reset=earliest", ""),
+    ("guardrails", "guardrail set team@. --max-partitions @", ""),
     ("cluster-configs", "cluster config set log.cleaner.backoff.ms=@000", ""),
     ("access-keys", "user create-key u@", ""),
 ];

@@ -111,6 +111,7 @@ impl Snapshot {
         }
         check(response.error_code, response.error_message.as_deref())?;
         let acls = self.acls.insert(BTreeSet::new());
+        acls.extend(admin.stored_memberships().await?.iter().map(Acl::to_string));
         for resource in &response.resources {
             for entry in &resource.acls {
                 match to_acl(resource, entry) {
