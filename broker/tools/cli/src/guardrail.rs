@@ -182,7 +182,7 @@ pub(crate) async fn run(admin: &Admin, args: &ClientArgs, command: &GuardrailCom
     }
 }
 
-fn listing(guardrails: &Guardrails) -> String {
+pub(crate) fn listing(guardrails: &Guardrails) -> String {
     let mut rules = Table::new(&["TOPICS", "PARTITIONS", "RULE"]);
     let mut breaches = Table::new(&["TOPIC", "BREAKS ITS RULE WITH"]);
     let mut unlisted = 0;

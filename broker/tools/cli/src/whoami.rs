@@ -4,8 +4,10 @@ use std::process::ExitCode;
 
 use clap::Args;
 use goatq_admin::access::OwnAccess;
+use serde_json::json;
 
 use super::connect::ClientArgs;
+use super::guardrail::listing;
 use super::table::escape;
 use super::{acl, quota};
 
@@ -19,7 +21,16 @@ impl Whoami {
     pub fn run(&self) -> anyhow::Result<ExitCode> {
         self.args.run(async |admin| {
             let own = admin.own_access().await?;
-            self.args.finish(&own, || describe(&own))
+            let mut guardrails = admin.guardrails().await?;
+            if guardrails.is_exempt {
+                guardrails.rules.clear();
+            }
+            let mut value = json!(own);
+            value["guardrails"] = json!(guardrails.rules);
+            let rules = || {
+                if guardrails.rules.is_empty() { "No guardrail binds you.".to_owned() } else { listing(&guardrails) }
+            };
+            self.args.finish(&value, || format!("{}\n{}", describe(&own), rules()))
         })
     }
 }

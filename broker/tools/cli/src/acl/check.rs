@@ -10,7 +10,7 @@ use goatq_admin::acls::Operation;
 
 use super::Resources;
 use crate::connect::ClientArgs;
-use crate::exit::usage;
+use crate::exit::{success_if, usage};
 use crate::table::escape;
 
 #[derive(Debug, Args)]
@@ -46,6 +46,6 @@ impl Check {
         };
         let decision = admin.check_access(&question).await?;
         args.print(&decision, || escape(&decision.explanation))?;
-        Ok(if decision.allowed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+        Ok(success_if(decision.allowed))
     }
 }

@@ -21,6 +21,7 @@ mod recovery;
 mod registry;
 mod released;
 mod renames;
+mod roles;
 mod safeguards;
 mod schemas;
 mod search;

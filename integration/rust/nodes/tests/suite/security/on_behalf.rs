@@ -274,6 +274,7 @@ const PATHS: &[Path] = &[
 
 /// The private requests and configs that neither send records to another place nor show their content.
 const NO_RECORDS: &str = "
+    Access
     DescribeActivity DescribeTiering ListSharePartitions QueueState SchemaLeader SchemaRegistry Scrub TieredStore
     Guardrails
 
@@ -350,6 +351,38 @@ fn a_user_who_cannot_see_every_reader_deletes_a_queue_without_its_topic() {
     ["queue create @", "queue create hidden --topic @"].into_iter().for_each(|line| bed.prepare(line));
     assert_eq!(bed.user("queue delete @"), Ok(()));
     assert_eq!(bed.json("topic describe @").unwrap()["name"], "jobs");
+}
+
+#[test]
+fn no_user_reads_a_topic_through_its_queue_by_the_sum_of_its_roles() {
+    let cluster = Cluster::start(["jobs"].into_iter());
+    let bed = Bed::new(&cluster, "jobs");
+    bed.prepare("queue create @");
+    bed.prepare("acl create --allow-principal Role:support --operation Read --topic dlq.@");
+    bed.prepare("acl create --allow-principal Role:tuners --operation AlterConfigs --group @");
+    bed.prepare("role add support ada");
+    bed.prepare("role add tuners eve");
+    assert_eq!(dead_letter(&bed, &[]), Ok(()));
+
+    let cause = "User:eve may join or configure the queue";
+    let warnings = bed.json("role add support eve").unwrap()["warnings"].to_string();
+    assert!(warnings.contains(&format!("Queue jobs stops writing dead letters: {cause}")), "{warnings}");
+    bed.await_finding(cause);
+}
+
+#[test]
+fn removing_an_owner_from_its_role_names_the_mirror_that_stops() {
+    let cluster = Cluster::start(["copy"].into_iter());
+    let bed = Bed::new(&cluster, "copy");
+    bed.prepare("acl create --allow-principal Role:movers --operation All --topic @ --cluster");
+    for line in ["role add movers @", SOURCE_RECORD, MIRROR_AS_USER] {
+        bed.prepare(line);
+    }
+    let names_mirror = || {
+        let warnings = bed.json("role remove movers @ --dry-run")?["warnings"].to_string();
+        Ok(warnings.contains("Mirror copy stops copying: User:copy, who created the mirror, lacks Write").then_some(()))
+    };
+    goatq_integration::cluster::wait_until("the warning", names_mirror).unwrap();
 }
 
 /// As after an upgrade, at format level 2, or after a restore.
