@@ -71,7 +71,6 @@ def test_a_token_brings_its_groups(
     for node in cluster.nodes.values():
         written = login.console(node, "records?topic=payments-ledger", [{"value": "v", "partition": 0}])[0]
         assert written == (200 if is_allowed else 403)
-        until("the registry responds", lambda: login.register(node, "payments-ledger-value") < 500)  # noqa: B023
         assert login.register(node, "payments-ledger-value") == written
 
 

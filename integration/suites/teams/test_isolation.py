@@ -3,8 +3,8 @@
 import json
 
 import pytest
-from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
-from confluent_kafka.admin import AdminClient, ConfigResource, NewTopic
+from confluent_kafka import Consumer, KafkaException, Producer
+from confluent_kafka.admin import AdminClient, ConfigResource, NewPartitions, NewTopic
 from confluent_kafka.schema_registry import Schema, SchemaRegistryClient
 from confluent_kafka.schema_registry.error import SchemaRegistryError
 
@@ -23,7 +23,7 @@ def private_data(cluster: Cluster, members: dict[str, Login]) -> None:
         admin.create_topics([NewTopic(f"{team}-private", 3)])[f"{team}-private"].result()
         assert send(Producer(login.librdkafka), f"{team}-private") == "ok"
         login.result("queue", "create", f"{team}-jobs")
-        until("the registry is up", lambda: login.register(cluster.nodes[1], f"{team}-private-value") == 200)  # noqa: B023
+        assert login.register(cluster.nodes[1], f"{team}-private-value") == 200
 
 
 def first_event(login: Login, group: str, topic: str) -> str:
@@ -57,11 +57,12 @@ def test_kafka(members: dict[str, Login], team: str, other: str) -> None:
         Producer(login.librdkafka | {"transactional.id": f"{other}-writer"}).init_transactions(TIMEOUT_S)
 
     admin = AdminClient(login.librdkafka)
-    assert not [name for name in admin.list_topics(timeout=TIMEOUT_S).topics if name.endswith(("-private", "-jobs")) and other in name]
+    # The guide lets shop read payments-paid.
+    assert all(team in name for name in set(admin.list_topics(timeout=TIMEOUT_S).topics) - {"payments-paid"})
     for futures, error in [
         (admin.create_topics([NewTopic(f"{other}-new")]), "TOPIC_AUTHORIZATION_FAILED"),
         (admin.delete_topics([f"{other}-private"]), "TOPIC_AUTHORIZATION_FAILED"),
-        (admin.delete_records([TopicPartition(f"{other}-private", 0, 0)]), "AUTHORIZATION_FAILED"),
+        (admin.create_partitions([NewPartitions(f"{other}-private", 4)]), "TOPIC_AUTHORIZATION_FAILED"),
         (admin.describe_configs([ConfigResource("topic", f"dlq.{other}-jobs")]), "TOPIC_AUTHORIZATION_FAILED"),
         (admin.delete_consumer_groups([f"{other}-app"]), "GROUP_AUTHORIZATION_FAILED"),
         (admin.create_topics([NewTopic(f"{team}-wide", 60)]), "POLICY_VIOLATION"),
@@ -75,8 +76,7 @@ def test_kafka(members: dict[str, Login], team: str, other: str) -> None:
 def test_queues(members: dict[str, Login], team: str, other: str) -> None:
     login = members[team]
     login.result("queue", "send", f"{team}-jobs", "poison")
-    work = ["queue", "work", f"{team}-jobs", "--count", "1", "--raw"]
-    login.goatq(*work, "--", "sh", "-c", "exit 65")
+    login.goatq("queue", "work", f"{team}-jobs", "--count", "1", "--raw", "--", "sh", "-c", "exit 65")
     until("the dead letter arrives", lambda: "poison" in login.goatq("queue", "dead-letters", f"{team}-jobs").stdout)
     for command in ["describe", "peek", "dead-letters"]:
         assert "AUTHORIZATION_FAILED" in login.goatq("queue", command, f"{other}-jobs").stderr

@@ -12,12 +12,13 @@ from typing import Any
 
 from confluent_kafka import KafkaError, Producer
 
-from launcher import TIMEOUT_S, Cluster, Node, goatq_binary, reserve_address, write_properties
+from launcher import TIMEOUT_S, Cluster, Node, goatq_binary, reserve_address, until, write_properties
 from security.providers import CLAIMS, JWKS_URL, KAFKA
 from sqs.secured.logins import ADMIN, PASSWORD, SCRAM_ADMIN, secured_cluster
 
 REGISTRY = "schema.registry.listener"
 SCRAM = {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "SCRAM-SHA-256"}
+SCHEMA = {"schema": '"string"'}
 DIRECT = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 
@@ -61,8 +62,9 @@ class Login:
         return cls(cluster, settings, file, "Basic " + base64.b64encode(f"{user}:{password}".encode()).decode())
 
     def goatq(self, *arguments: str) -> subprocess.CompletedProcess[str]:
-        command = [goatq_binary(), *arguments, "-b", self.cluster.bootstrap, "--command-config", str(self.file)]
-        return subprocess.run(command, env={"PATH": os.environ["PATH"]}, capture_output=True, text=True, check=False)
+        target = {"GOATQ_BOOTSTRAP_SERVER": self.cluster.bootstrap, "GOATQ_COMMAND_CONFIG": str(self.file)}
+        variables = target | {"PATH": os.environ["PATH"]}
+        return subprocess.run([goatq_binary(), *arguments], env=variables, capture_output=True, text=True, check=False)
 
     def result(self, *arguments: str) -> Any:
         done = self.goatq(*arguments, "--json", "--yes")
@@ -83,7 +85,10 @@ class Login:
         return self.http(f"http://{node.http}/api/v1/{route}", body, method)
 
     def register(self, node: Node, subject: str) -> int:
-        return self.http(f"http://{node.settings[REGISTRY]}/subjects/{subject}/versions", {"schema": '"string"'})[0]
+        """Returns the status, once the registry has started."""
+        url = f"http://{node.settings[REGISTRY]}/subjects/{subject}/versions"
+        until("the registry serves", lambda: self.http(url, SCHEMA)[0] < 500)
+        return self.http(url, SCHEMA)[0]
 
 
 def send(producer: Producer, topic: str) -> str:

@@ -5,6 +5,7 @@
 
 use bytes::Bytes;
 use goatq_cluster::auto_create::default_replication_factor;
+use goatq_config::schemas::SUBJECT_ACL_PREFIX;
 use goatq_config::validator::TableValidator;
 use goatq_metadata::decide::TopicDefaults;
 use goatq_metadata::decide::guardrails::{ChangeGuardrails, Guarded, Guardrail, GuardrailError, RuleStatus, Rules};
@@ -94,7 +95,8 @@ fn describe(cx: &RequestContext, rules: Vec<Guardrail>) -> Vec<RuleStatus> {
     // Create on the cluster allows every topic.
     if !cx.may_on_cluster(Describe) && !cx.may_on_cluster(Create) {
         let rights = [Create, Alter, AlterConfigs];
-        let binding = rules.binding(|name| rights.iter().any(|it| cx.is_authorized(*it, ResourceType::Topic, name)));
+        let may_change = |name: &str| rights.iter().any(|it| cx.is_authorized(*it, ResourceType::Topic, name));
+        let binding = rules.binding(|name| !name.starts_with(SUBJECT_ACL_PREFIX) && may_change(name));
         statuses.retain(|status| binding.contains(status.rule.prefix.as_str()));
     }
     statuses

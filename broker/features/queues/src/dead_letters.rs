@@ -241,8 +241,7 @@ impl DeadLetters {
         self.check_topic(&image, &config.topic, source)?;
         if image.topics.by_name(&config.topic).is_none() {
             let configs = [(DEAD_LETTERS_ENABLE, "true"), ("message.timestamp.type", "CreateTime")];
-            // Without an authorizer, everyone has Alter on the cluster.
-            let is_bound = parts.config.current().security.access.is_some();
+            let is_bound = parts.owners.is_bound_by_guardrails(&image, group);
             parts.auto_create.topic_with(&config.topic, &configs, is_bound).await?;
         }
         let _permit = self.writes.acquire().await;

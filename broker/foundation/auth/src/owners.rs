@@ -9,15 +9,15 @@ use std::sync::Arc;
 
 use bytestring::ByteString;
 use goatq_metadata::decide::owners::{DEAD_LETTER_OWNERS, MIRROR_OWNERS};
-use goatq_metadata::image::AclOperation::{self, AlterConfigs, Create, Read, Write};
+use goatq_metadata::image::AclOperation::{self, Alter, AlterConfigs, Create, Read, Write};
 use goatq_metadata::image::MetadataImage;
-use goatq_metadata::image::ResourceType::{self, Group, Topic};
+use goatq_metadata::image::ResourceType::{self, Cluster, Group, Topic};
 use goatq_metadata::record::MirrorRecord;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::audit::{Actor, AuditLog};
-use super::authorizer::{Authorizer, PrincipalContext};
+use super::authorizer::{Authorizer, CLUSTER, PrincipalContext};
 use super::groups::Groups;
 
 /// A user, with the connection that it used. The metadata stores it as JSON.
@@ -35,6 +35,11 @@ impl Owner {
     pub fn encode(Actor { principal, peer, listener }: Actor<'_>, groups: Vec<ByteString>) -> String {
         serde_json::json!(Self { principal: principal.to_owned(), peer, listener: listener.to_owned(), groups })
             .to_string()
+    }
+
+    fn context(&self) -> PrincipalContext<'_> {
+        let groups = Groups::new(&self.groups, true);
+        PrincipalContext { principal: &self.principal, groups, address: self.peer.ip().to_canonical() }
     }
 
     fn find(image: &MetadataImage, subject: &str, key: &str) -> Result<Option<Self>, Denial> {
@@ -151,6 +156,14 @@ impl Owners {
         verdicts.by_queue.entry((route.group.to_owned(), route.source.to_owned())).or_insert_with(judge).clone()
     }
 
+    /// Whether guardrails bind the topic that a broker creates for a group's dead letters.
+    pub fn is_bound_by_guardrails(&self, image: &MetadataImage, group: &str) -> bool {
+        let Some(acls) = &self.authorizer else { return false };
+        let Ok(Some(owner)) = Owner::find(image, DEAD_LETTER_OWNERS, group) else { return true };
+        !acls.is_super_user(&owner.principal, &owner.listener)
+            && !acls.allows(&owner.context(), Alter, Cluster, CLUSTER)
+    }
+
     fn check_owner(&self, acls: &Authorizer, owner: &Owner, route: DeadLetterRoute<'_>) -> Result<(), Denial> {
         match route.rights().find(|(operation, topic)| !self.owner_may(acls, owner, *operation, (Topic, topic))) {
             None => Ok(()),
@@ -170,9 +183,8 @@ impl Owners {
         operation: AclOperation,
         (kind, name): (ResourceType, &str),
     ) -> bool {
-        let Owner { principal, peer, listener, groups } = owner;
-        let user =
-            &PrincipalContext { principal, groups: Groups::new(groups, true), address: peer.ip().to_canonical() };
+        let Owner { principal, peer, listener, .. } = owner;
+        let user = &owner.context();
         let is_allowed = acls.is_super_user(principal, listener)
             || if kind == Topic {
                 acls.allows_on_topic(user, operation, name)

@@ -37,6 +37,7 @@ const OWN_SUBSCRIPTIONS: &str = "Regex subscriptions are re-evaluated on every m
 const OWN_DIRECTORY_FAILURE: &str = "A log directory failure is reported to the active controller immediately and in every heartbeat, with no \
  timeout.";
 const NO_JAVA: &str = "Names a Java class, which this broker cannot load.";
+const NO_POLICY: &str = "Names a Java class, which this broker cannot load. `goatq guardrail` sets rules for topics.";
 const NO_REPORTERS: &str = "Metrics reporters are Java classes, which this broker cannot load. Scrape /metrics on the HTTP listener \
  instead.";
 const NO_WARMUP: &str = "The task assignor uses no warm-up tasks. Set streams.num.standby.replicas for fast failover.";

@@ -1,15 +1,15 @@
 //! Topic creation and deletion.
 
-use super::{NO_JAVA, UNCLEAN_ELECTION};
+use super::{NO_POLICY, UNCLEAN_ELECTION};
 use crate::key::Valid::{Any, AtLeast};
 use crate::key::keys;
 
 keys! { pub(super) KEYS:
-    "alter.config.policy.class.name" Class None, Low ReadOnly Any, Refused NO_JAVA;
+    "alter.config.policy.class.name" Class None, Low ReadOnly Any, Refused NO_POLICY;
     "auto.create.topics.enable" Boolean Some("true"), High ReadOnly Any, Honoured
         "Whether unknown topics are created with the broker's defaults when a client requests them. Defaults to \
          false if a client listener is reachable from other machines.";
-    "create.topic.policy.class.name" Class None, Low ReadOnly Any, Refused NO_JAVA;
+    "create.topic.policy.class.name" Class None, Low ReadOnly Any, Refused NO_POLICY;
     "default.replication.factor" Int Some("1"), Medium ReadOnly Any, Honoured
         "Default replication factor for new topics. If unset, the number of brokers is used, up to three.";
     "delete.topic.enable" Boolean Some("true"), High ReadOnly Any, Honoured

@@ -150,6 +150,10 @@ fn rules_bind_the_topics_that_a_broker_creates_for_a_user() {
     shows("queue describe pay.jobs --json", "at most 2 in all");
     shared.admin("guardrail set pay --max-total-partitions 3");
     shows("topic list", "dlq.pay.jobs");
+    // The total is reached, but an administrator is exempt as an owner too.
+    shared.admin("cluster config set --group pay.jobs errors.deadletterqueue.topic.name=dlq.pay.other");
+    shared.admin("topic produce pay.jobs --value v -H goatq-ttl-ms=0");
+    shows("topic list", "dlq.pay.other");
 
     let subtopology = Subtopology {
         source_topics: vec!["pay.jobs".into()],
