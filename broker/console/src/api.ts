@@ -40,18 +40,21 @@ export async function call<T>(method: string, path: string, body?: unknown, sign
   throw new ApiError((result as { error: Failure }).error);
 }
 
+const DOUBT = "The change may have been made; check before you repeat it.";
+
 /** Like `call`, for a change. If its outcome is unknown, the failure says so. */
 export async function change<T>(method: string, path: string, body?: unknown): Promise<T> {
   try {
     return await call<T>(method, path, body);
   } catch (error) {
     const { kind, code, message } = toFailure(error);
-    if (kind !== "unreachable" && code !== "REQUEST_TIMED_OUT" && code !== "NOT_ENOUGH_REPLICAS_AFTER_APPEND")
-      throw error;
+    if (kind !== "unreachable" && kind !== "failed") throw error;
+    refresh();
+    if (message.includes(DOUBT)) throw error;
     throw new ApiError({
       kind,
       code,
-      message: `${message} The change may have been made; check before you repeat it.`,
+      message: `${message} ${DOUBT}`,
     });
   }
 }

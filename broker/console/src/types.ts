@@ -228,6 +228,7 @@ export interface OffsetChange {
 
 export interface ResetPlan {
   changes: OffsetChange[];
+  warnings?: string[];
 }
 
 export interface Reassignment {
@@ -336,6 +337,8 @@ export interface QueueSummary extends QueueFigures {
   name: string;
   topics: string[];
   consumers: number;
+  /** How many of the partitions the totals cover. */
+  counted: "all" | "part" | "nothing";
   problems: string[];
 }
 
@@ -472,4 +475,6 @@ export interface SchemaCheck {
   compatibility: string | null;
   /** Null for a new subject. */
   latest_version: number | null;
+  /** The latest version, if all are deleted. */
+  deleted_version: number | null;
 }

@@ -110,7 +110,7 @@ test("a deleted topic is undeleted under a new name, or purged", async () => {
   await tab.see("already exists");
   await tab.fill({ Name: "rescued" });
   await tab.press("Undelete");
-  await tab.row("rescuedHealthy").waitFor();
+  await tab.row("rescuedIn sync").waitFor();
   await tab.press("Purge", "obsolete");
   await tab.press("Purge");
   await tab.see("Purged topic obsolete");

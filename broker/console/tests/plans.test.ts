@@ -321,6 +321,7 @@ test("with one node down, a move to it is stuck, a purge reports its part, and t
   await tab.row(/shrinking.*Stuck: broker 3 is down/).waitFor();
   const { warnings } = await node.call("DELETE", "topic?name=jobs&dry_run=true");
   assert.match(warnings.join(), /an unknown number of records.*at least 200 unfinished jobs/);
+  assert.match((await node.call("POST", "queue/purge?name=jobs", {})).question, /at least 200 waiting jobs/);
   const purge = await node.callAs("admin", "POST", "queue/purge?name=jobs", { confirmed: true });
   assert.match(purge.body, /purged 200 jobs, but not all/i);
   await tab.follow("Overview");

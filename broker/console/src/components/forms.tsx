@@ -21,16 +21,26 @@ export const optionalNumber = (text: string) => (text === "" ? null : Number(tex
 /** Returns the lines that have text, without the spaces around it. */
 export const lines = (text: string) => text.split("\n").flatMap((line) => line.trim() || []);
 
-/** Parses lines of name=value. */
-export function pairs(text: string): [string, string][] {
+/** Parses lines of name=value. The spaces around a value are part of it, as in `topic produce -H`. */
+export function headerPairs(text: string): [string, string][] {
   return text
     .split("\n")
     .filter((line) => line.trim())
     .map((line) => {
       const at = line.indexOf("=");
-      if (at < 1) throw new Error(`“${line}” is not of the form name=value.`);
-      return [line.slice(0, at).trim(), line.slice(at + 1).trim()];
+      if (at < 0 || !line.slice(0, at).trim()) throw new Error(`“${line}” is not of the form name=value.`);
+      return [line.slice(0, at).trim(), line.slice(at + 1)];
     });
+}
+
+/** Like `headerPairs`, for settings. It drops those spaces, and refuses a name that comes twice or is `taken`. */
+export function pairs(text: string, taken: string[] = []): [string, string][] {
+  const names = new Set(taken);
+  return headerPairs(text).map(([name, value]) => {
+    if (names.has(name)) throw new Error(`${name} is set twice. Keep one of its values.`);
+    names.add(name);
+    return [name, value.trim()];
+  });
 }
 
 export function Field({ label, children }: { label: string; children: Children }) {
@@ -208,6 +218,8 @@ export interface Planned {
 const planOf = ({ method, path, body }: Omit<Planned, "done">) =>
   call<Plan>(method, `${path}${path.includes("?") ? "&" : "?"}dry_run=true`, body);
 
+export const GrowingCounts = () => <p class="muted">The change also affects what arrives until you confirm.</p>;
+
 function PlanView({ plan: { changes, warnings } }: { plan: Plan }) {
   return (
     <div class="stack" role="alert">
@@ -217,6 +229,7 @@ function PlanView({ plan: { changes, warnings } }: { plan: Plan }) {
       {warnings.map((text) => (
         <Warning text={text} />
       ))}
+      {warnings.some((text) => /\d (record|unfinished job)|goes now/.test(text)) && <GrowingCounts />}
     </div>
   );
 }

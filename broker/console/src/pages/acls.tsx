@@ -1,9 +1,8 @@
-import { change, useQuery } from "../api";
+import { useQuery } from "../api";
 import { ACL_COLUMNS, aclId, AuthorizationOff, patternOf, ResourceFields } from "../components/acls";
-import { Action, Choice, Field, type Fields, Form, PlannedForm } from "../components/forms";
+import { Action, Choice, Field, type Fields, PlannedForm } from "../components/forms";
 import { Card, Empty, Loaded, Page } from "../components/layout";
 import { actions, Table } from "../components/table";
-import { words } from "../format";
 import { right } from "../rights";
 import type { Acl } from "../types";
 
@@ -37,18 +36,15 @@ export function CreateAcl({ principal }: { principal?: string }) {
 }
 
 export function DeleteAcl({ acl }: { acl: Acl }) {
-  const submit = async () => {
-    await change("DELETE", "acls", [acl]);
-    return "Deleted the ACL.";
-  };
+  const deletion = { method: "DELETE", path: "acls", body: [acl] };
   return (
     <Action label="Delete" title="Delete ACL" kind="danger" needs={[right("alter", "cluster")]}>
-      <Form button="Delete" destructive submit={submit}>
-        <p>
-          This deletes the ACL to {acl.permission} <strong>{acl.principal}</strong> the {words(acl.operation)} operation
-          on {words(acl.resource_type)} <strong>{acl.resource_name}</strong>.
-        </p>
-      </Form>
+      <PlannedForm
+        button="Delete"
+        destructive
+        known={deletion}
+        request={() => ({ ...deletion, done: "Deleted the ACL." })}
+      />
     </Action>
   );
 }

@@ -2,7 +2,8 @@ import { useMemo, useState } from "preact/hooks";
 import { call, change, url, useQuery } from "../api";
 import { Chart } from "../components/chart";
 import { Action, Field, type Fields, Form } from "../components/forms";
-import { Alert, Card, Empty, Loaded, Page, Stats } from "../components/layout";
+import { Alert, Card, Empty, Loaded, Page, Stats, Warning } from "../components/layout";
+import { MirrorNotes } from "../components/mirrored";
 import { PARTITION_COLUMNS, partitionId } from "../components/partitions";
 import { PositionFields, positionOf } from "../components/position";
 import { number, Table, text } from "../components/table";
@@ -10,6 +11,7 @@ import { compact, count, ids, plural } from "../format";
 import { lagHistory, recordLag } from "../lag";
 import { right } from "../rights";
 import type { Group, GroupOffset, Member, OffsetChange, Queue, ResetPlan } from "../types";
+import { waitingJobs } from "./queue-actions";
 
 function ResetForm({ group: { name, offsets, members } }: { group: Group }) {
   const [plan, setPlan] = useState<ResetPlan>();
@@ -51,6 +53,9 @@ function ResetForm({ group: { name, offsets, members } }: { group: Group }) {
         </Field>
         <PositionFields label="Reset to" kinds={["start", "end", "timestamp", "offset", "shift"]} />
       </div>
+      {plan?.warnings?.map((text) => (
+        <Warning text={text} />
+      ))}
       {plan && (
         <Card>
           <Table<OffsetChange>
@@ -70,18 +75,11 @@ function ResetForm({ group: { name, offsets, members } }: { group: Group }) {
   );
 }
 
-function WaitingJobs({ group: { name, offsets, lag } }: { group: Group }) {
+function WaitingJobs({ group: { name, lag } }: { group: Group }) {
   const { data: queue, error } = useQuery<Queue>(url("queue", { name }));
   if (!queue && !error) return <p aria-busy="true">Counting the queue's jobs…</p>;
-  // A user who may not describe the queue's topic sees no partition.
-  const expected = Math.max(1, offsets.filter(({ committed }) => committed !== null).length);
-  const counted = queue && queue.partitions.length >= expected ? queue.depth : null;
-  const jobs = queue ? counted : lag;
-  return (
-    <p class="notice warn">
-      This group is a queue with {jobs === null ? "an unknown number of waiting jobs" : plural(jobs, "waiting job")}.
-    </p>
-  );
+  const uncounted = lag === null ? "an unknown number of waiting jobs" : plural(lag, "waiting job");
+  return <p class="notice warn">This group is a queue with {queue ? waitingJobs(queue, queue.depth) : uncounted}.</p>;
 }
 
 function GroupActions({ group }: { group: Group }) {
@@ -99,6 +97,7 @@ function GroupActions({ group }: { group: Group }) {
             This deletes <strong>{group.name}</strong> and its committed offsets.
           </p>
           {group.type === "share" && <WaitingJobs group={group} />}
+          <MirrorNotes of="group" name={group.name} />
         </Form>
       </Action>
       <Action
@@ -122,6 +121,7 @@ export function GroupPage({ name }: { name: string }) {
         {(group) => (
           <>
             <Alert error={group.error} />
+            <MirrorNotes of="group" name={name} />
             <Stats
               values={{
                 State: group.state,

@@ -26,11 +26,18 @@ function problemsOf(cluster: Cluster, isCurrent: boolean, activity?: BrokerActiv
 }
 
 function Health({ problems, isBad, seesAll }: { problems: string[]; isBad: boolean; seesAll: boolean }) {
+  if (problems.length === 0 && !seesAll) {
+    return (
+      <p class="notice">
+        Every broker is online, and every partition that you may describe is fully replicated. Other faults, such as a
+        full disk, show only with Describe on the cluster.
+      </p>
+    );
+  }
   if (problems.length === 0) {
     return (
       <p class="notice good">
-        <strong>Healthy.</strong> Every broker is online, and every partition {!seesAll && "that you may describe "}is
-        fully replicated.
+        <strong>Healthy.</strong> Every broker is online, and every partition is fully replicated.
       </p>
     );
   }
@@ -99,7 +106,7 @@ export function Overview() {
               <Health
                 problems={[...problems, ...risks]}
                 isBad={cluster.offline > 0 || !isCurrent}
-                seesAll={!!activity.data}
+                seesAll={!!activity.data && !activity.error}
               />
             )}
             {/* Its findings are out of date once a broker has come or gone. */}

@@ -1,7 +1,7 @@
 import { useState } from "preact/hooks";
 import { change, url } from "../api";
 import { TypeOptions } from "../components/data-types";
-import { Action, Field, type Fields, Form, optionalNumber, pairs } from "../components/forms";
+import { Action, Field, type Fields, Form, headerPairs, optionalNumber } from "../components/forms";
 import { fromHex } from "../payload";
 import { right } from "../rights";
 import type { Part } from "../types";
@@ -85,7 +85,7 @@ export function Produce({ topic, partitions }: { topic: string; partitions: numb
       partition: optionalNumber(field("partition")),
       key: field("key") ? payload(field, "key") : null,
       value: payload(field, "value"),
-      headers: pairs(field("headers")).map(([key, value]) => ({ key, value })),
+      headers: headerPairs(field("headers")).map(([key, value]) => ({ key, value })),
     };
     const [written] = await change<[{ partition: number; offset: number }]>("POST", url("records", { topic }), [
       record,

@@ -2,7 +2,7 @@
 import type { ComponentChildren as Children } from "preact";
 import { useState } from "preact/hooks";
 import { change, url } from "../api";
-import { Action, Field, type Fields, Form, optionalNumber, pairs } from "../components/forms";
+import { Action, Field, type Fields, Form, GrowingCounts, optionalNumber, pairs } from "../components/forms";
 import { plural } from "../format";
 import { right } from "../rights";
 import type { Queue, QueueOutcome } from "../types";
@@ -44,7 +44,13 @@ function SettingsFields({ current, isNew }: { current: Configs; isNew?: boolean 
 /** Returns the configs that differ from `current`. A config that was removed becomes null. */
 function changes(field: Fields, current: Configs): Configs {
   const filled = SETTINGS.filter(({ key }) => field(key) !== "").map(({ key }) => [key, field(key)] as const);
-  const wanted = new Map<string, string>([...pairs(field("configs")), ...filled]);
+  const wanted = new Map<string, string>([
+    ...pairs(
+      field("configs"),
+      filled.map(([key]) => key),
+    ),
+    ...filled,
+  ]);
   const names = [...new Set([...Object.keys(current), ...wanted.keys()])];
   const changed = names.filter((name) => (wanted.get(name) ?? null) !== (current[name] ?? null));
   return Object.fromEntries(changed.map((name) => [name, wanted.get(name) ?? null]));
@@ -76,6 +82,7 @@ function ConfirmingForm(props: {
           {asked.question}
         </p>
       )}
+      {asked && <GrowingCounts />}
     </Form>
   );
 }
@@ -138,12 +145,17 @@ function SettingsForm({ queue: { name, configs } }: { queue: Queue }) {
   );
 }
 
+export function waitingJobs({ counted }: Queue, total: number) {
+  if (counted === "nothing") return "an unknown number of waiting jobs";
+  return `${counted === "part" ? "at least " : ""}${plural(total, "waiting job")}`;
+}
+
 export function QueueActions({ queue }: { queue: Queue }) {
   const purge = async () => {
-    const { purged } = await change<QueueOutcome>("POST", url("queue/purge", { name: queue.name }), {
+    const { purged, notes } = await change<QueueOutcome>("POST", url("queue/purge", { name: queue.name }), {
       confirmed: true,
     });
-    return `Purged ${plural(purged ?? 0, "job")}.`;
+    return [`Purged ${plural(purged ?? 0, "job")}.`, ...notes].join(" ");
   };
   return (
     <>
@@ -158,8 +170,8 @@ export function QueueActions({ queue }: { queue: Queue }) {
       >
         <Form button="Purge" destructive submit={purge}>
           <p>
-            This discards {plural(queue.depth - queue.in_flight, "waiting job")}, without dead letters. Workers keep the
-            jobs that they hold.
+            The queue has {waitingJobs(queue, queue.depth - queue.in_flight)} now. This discards all, also those that
+            arrive until it runs, without dead letters. Workers keep the jobs that they hold.
           </p>
         </Form>
       </Action>

@@ -3,18 +3,26 @@ import { ConfigValue } from "../components/configs";
 import { Allowed } from "../components/forms";
 import { Card, Empty, Loaded, Page, Stats, Warning } from "../components/layout";
 import { GroupLink, TopicLink } from "../components/links";
+import { MirrorNotes } from "../components/mirrored";
 import { PARTITION_COLUMNS, partitionId } from "../components/partitions";
 import { type Column, number, Table, text } from "../components/table";
-import { age, plural, sentence } from "../format";
+import { age, count, plural, sentence } from "../format";
 import type { Queue, QueueConfig, QueueFigures, QueuePartition, QueueSummary } from "../types";
 import { DeadLetters } from "./dead-letters";
 import { CREATE_NEEDS, CreateQueue, QueueActions } from "./queue-actions";
 
-const FIGURES: Column<QueueFigures>[] = [
-  number("Depth", (row) => row.depth),
-  number("In flight", (row) => row.in_flight),
-  number("Delayed", (row) => row.delayed),
-  number("Ever dead-lettered", (row) => row.dead_lettered),
+type Figures = QueueFigures & Partial<Pick<QueueSummary, "counted">>;
+
+function total(title: string, figure: (row: Figures) => number): Column<Figures> {
+  const column = number<Figures>(title, (row) => (row.counted === "nothing" ? null : figure(row)));
+  return { ...column, cell: (row) => (row.counted === "part" ? `≥ ${count(figure(row))}` : column.cell?.(row)) };
+}
+
+const FIGURES: Column<Figures>[] = [
+  total("Depth", (row) => row.depth),
+  total("In flight", (row) => row.in_flight),
+  total("Delayed", (row) => row.delayed),
+  total("Ever dead-lettered", (row) => row.dead_lettered),
   number("Oldest age", (row) => row.oldest_age_ms, age),
 ];
 
@@ -57,7 +65,7 @@ export function Queues() {
   );
 }
 
-const links = ({ name, consumers, dead_letter_topic: topic }: Queue) => (
+const links = ({ name, consumers, counted, dead_letter_topic: topic }: Queue) => (
   <>
     <a href={url("#/group", { name })}>{plural(consumers, "consumer")}</a>
     {topic ? (
@@ -66,7 +74,7 @@ const links = ({ name, consumers, dead_letter_topic: topic }: Queue) => (
         · dead letters go to <TopicLink name={topic} />
       </>
     ) : (
-      " · no dead-letter topic"
+      counted !== "nothing" && " · no dead-letter topic"
     )}
   </>
 );
@@ -84,6 +92,9 @@ export function QueuePage({ name }: { name: string }) {
         {(queue) => (
           <>
             {warnings(queue)}
+            {queue.topics.map((topic) => (
+              <MirrorNotes key={topic} of="topic" name={topic} />
+            ))}
             <Stats values={Object.fromEntries(FIGURES.map(({ title, cell }) => [title, cell?.(queue)]))} />
             <Card title="Partitions">
               <Table<QueuePartition>

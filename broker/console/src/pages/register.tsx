@@ -16,11 +16,13 @@ function references(text: string): SchemaReference[] {
 }
 
 function Verdict({
-  check: { is_compatible, is_invalid, reasons, compatibility, latest_version },
+  check: { is_compatible, is_invalid, reasons, compatibility, latest_version, deleted_version },
 }: {
   check: SchemaCheck;
 }) {
   const level = compatibility ? ` at the level ${words(compatibility)}` : "";
+  if (deleted_version !== null && is_compatible)
+    return <p class="notice">The subject is deleted. This schema brings it back, after version {deleted_version}.</p>;
   if (latest_version === null && is_compatible)
     return <p class="notice">This is the first version of a new subject.</p>;
   if (is_compatible) return <p class="notice">The schema is compatible{level}.</p>;

@@ -1,7 +1,7 @@
 // Sends a shown record again. The request has only the edits: the node copies the rest from the log.
 import { useMemo, useState } from "preact/hooks";
 import { change, url } from "../api";
-import { Field, type Fields, Form, optionalNumber, pairs } from "../components/forms";
+import { Field, type Fields, Form, headerPairs, optionalNumber } from "../components/forms";
 import { UncommittedNotice } from "../components/uncommitted";
 import { fromHex, hex, isJson, isText, readableJson, toBytes } from "../payload";
 import type { KafkaRecord, Part, Payload, Resent } from "../types";
@@ -87,7 +87,7 @@ function headerEdits(field: Fields, all: KafkaRecord["headers"]) {
     const typed = field(`header-${index}`);
     return typed === text ? { key, value } : { key, value: isHex ? fromHex(typed) : typed, isChanged: true };
   });
-  const added = pairs(field("headers")).map(([key, value]) => ({ key, value }));
+  const added = headerPairs(field("headers")).map(([key, value]) => ({ key, value }));
   const binary = all.find(({ key, value }) => headerDraft(value).isHex && added.some((it) => it.key === key));
   if (binary) throw new Error(`Header ${binary.key} is binary. Edit its hex above, instead of adding it as text.`);
   const names = new Set(edited.filter(({ isChanged }) => isChanged).map(({ key }) => key));

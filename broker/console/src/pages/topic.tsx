@@ -3,6 +3,7 @@ import { change, url, useQuery } from "../api";
 import { Configs } from "../components/configs";
 import { Action, Field, type Fields, Form, PlannedForm } from "../components/forms";
 import { Badge, Card, IsCurrent, Loaded, Page } from "../components/layout";
+import { MirrorNotes } from "../components/mirrored";
 import { actions, number, Table, text } from "../components/table";
 import { bytes, ids, plural, sum } from "../format";
 import { right } from "../rights";
@@ -121,6 +122,7 @@ export function TopicPage({
       <Loaded query={query}>
         {(topic) => (
           <>
+            <MirrorNotes of="topic" name={name} />
             {topic.min_isr_note && <p class="muted">{topic.min_isr_note}</p>}
             <nav class="tabs" aria-label="Topic">
               {Object.entries(TABS).map(([key, label]) => (

@@ -46,7 +46,7 @@ function Health({ offline, under_replicated }: TopicSummary) {
   if (!useContext(IsCurrent)) return <Badge>Unknown</Badge>;
   if (offline) return <Badge tone="bad">{count(offline)} offline</Badge>;
   if (under_replicated) return <Badge tone="warn">{count(under_replicated)} under-replicated</Badge>;
-  return <Badge tone="good">Healthy</Badge>;
+  return <Badge tone="good">In sync</Badge>;
 }
 
 export function Topics() {

@@ -41,7 +41,7 @@ pub(super) fn check_dry_run(method: &str, route: &str, call: &Call) -> Result<()
         (method, route),
         ("PATCH", "configs")
             | ("POST", "topics" | "deleted-topic/undelete" | "reassignments" | "acls" | "role/members" | "teams")
-            | ("DELETE", "topic" | "reassignments" | "user" | "role" | "role/members")
+            | ("DELETE", "topic" | "reassignments" | "acls" | "user" | "role" | "role/members")
     );
     if call.flag(DRY_RUN)? && !has_plan { Err(invalid("this route has no query parameter dry_run")) } else { Ok(()) }
 }
@@ -115,6 +115,15 @@ pub(super) async fn create_acls(call: &Call) -> Result<Response> {
     let (mut plan, _) = Plan::create_acls(call.body()?)?;
     plan.warn_of_unmatched(&call.admin).await;
     apply(call, plan).await
+}
+
+pub(super) async fn delete_acls(call: &Call) -> Result<Response> {
+    let acls: Vec<_> = call.body()?;
+    if call.flag(DRY_RUN)? {
+        json(Ok(call.admin.plan_acl_deletion(acls).await))
+    } else {
+        json(call.admin.delete_acls(&acls).await)
+    }
 }
 
 pub(super) async fn delete_user(call: &Call) -> Result<Response> {

@@ -90,6 +90,8 @@ pub(super) async fn dispatch(method: &str, route: &str, call: &Call) -> Result<R
         ("GET", "queue/dead-letters") => queues::dead_letters(call).await,
         ("POST", "queue/redrive") => queues::redrive(call).await,
         ("GET", "mirrors") => json(admin.mirrors().await),
+        ("GET", "topic/mirror") => json(Ok(admin.mirrored_topic_notes(name()?).await)),
+        ("GET", "group/mirror") => json(Ok(admin.undone_offsets(name()?, admin.group(name()?).await?.topics()).await)),
         ("GET", "reassignments") => json(admin.move_progress().await),
         ("POST" | "DELETE", "reassignments") => changes::reassign(call, method == "DELETE").await,
         _ => dispatch_security(method, route, call).await,
@@ -105,7 +107,7 @@ async fn dispatch_security(method: &str, route: &str, call: &Call) -> Result<Res
         ("GET", "quotas") => json(admin.quotas().await),
         ("GET", "acls") => json(admin.acls(&AclFilter::default()).await),
         ("POST", "acls") => changes::create_acls(call).await,
-        ("DELETE", "acls") => json(admin.delete_acls(&call.body::<Vec<_>>()?).await),
+        ("DELETE", "acls") => changes::delete_acls(call).await,
         ("GET", "roles") => json(admin.roles().await),
         ("GET", "role") => json(admin.role(call.parameter("name")?).await),
         ("DELETE", "role") => roles::delete(call).await,
@@ -135,14 +137,16 @@ fn resource(call: &Call) -> Result<Resource> {
 async fn reset_offsets(call: &Call) -> Result<Response> {
     let Reset { topics, position, offsets, dry_run } = call.body()?;
     let group = call.parameter("name")?;
-    let plan = match (position, offsets) {
+    let mut plan = match (position, offsets) {
         (Some(position), None) => call.admin.plan_reset(group, &topics, position).await?,
         (None, Some(offsets)) if topics.is_empty() && !offsets.is_empty() => {
             call.admin.plan_reset_to(group, &offsets).await?
         }
         _ => return Err(invalid("give either a position, with any topics, or offsets")),
     };
-    if !dry_run {
+    if dry_run {
+        call.admin.warn_of_reset(&mut plan).await;
+    } else {
         call.admin.apply_reset(&plan).await?;
     }
     json(Ok(plan))

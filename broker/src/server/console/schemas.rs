@@ -46,6 +46,8 @@ struct Check {
     compatibility: Option<String>,
     /// `None` for a new subject, which accepts every schema.
     latest_version: Option<i32>,
+    /// The latest version of a subject whose versions are all deleted. A new one gets a later number.
+    deleted_version: Option<i32>,
 }
 
 fn definition(call: &Call) -> Result<Definition> {
@@ -57,12 +59,14 @@ pub(super) async fn check(call: &Call) -> Result<Response> {
     let admin = &call.admin;
     let name = call.parameter("name")?;
     let verdict = admin.check_schema(name, None, &definition(call)?, false).await?;
-    let latest_version = match admin.subject_versions(name, false).await {
-        Err(error) if error.kind == ErrorKind::NotFound => None,
-        versions => versions?.pop(),
+    let latest = async |include_deleted| match admin.subject_versions(name, include_deleted).await {
+        Err(error) if error.kind == ErrorKind::NotFound => Ok(None),
+        versions => versions.map(|mut versions| versions.pop()),
     };
+    let latest_version = latest(false).await?;
+    let deleted_version = if latest_version.is_none() { latest(true).await? } else { None };
     let compatibility = unless_denied(admin.schema_setting(Setting::Compatibility, Some(name)).await)?;
-    json(Ok(Check { verdict, compatibility, latest_version }))
+    json(Ok(Check { verdict, compatibility, latest_version, deleted_version }))
 }
 
 pub(super) async fn register(call: &Call) -> Result<Response> {

@@ -208,7 +208,9 @@ impl Admin {
     pub async fn create_acls(&self, acls: &[Acl]) -> Result<()> {
         let request = CreateAclsRequest { creations: acls.iter().map(Acl::creation).collect() };
         self.call(Target::Any, &request, 3, |response| {
-            response.results.iter().try_for_each(|result| check(result.error_code, result.error_message.as_deref()))
+            let results =
+                response.results.iter().map(|result| check(result.error_code, result.error_message.as_deref()));
+            crate::error::check_all(results, "created", "ACL")
         })
         .await
     }
@@ -217,10 +219,11 @@ impl Admin {
     pub async fn delete_acls(&self, acls: &[Acl]) -> Result<()> {
         let request = DeleteAclsRequest { filters: acls.iter().map(Acl::deletion).collect() };
         self.call(Target::Any, &request, 3, |response| {
-            response.filter_results.iter().try_for_each(|result| {
+            let results = response.filter_results.iter().map(|result| {
                 check(result.error_code, result.error_message.as_deref())?;
                 result.matching_acls.iter().try_for_each(|acl| check(acl.error_code, acl.error_message.as_deref()))
-            })
+            });
+            crate::error::check_all(results, "deleted", "ACL")
         })
         .await
     }

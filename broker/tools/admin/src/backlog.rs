@@ -1,5 +1,6 @@
 //! Purges the backlog of a queue, and finds what a change of configs would remove from it.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -47,9 +48,21 @@ impl Admin {
     }
 
     /// Finishes the records of a topic that no worker of the queue holds. Returns their number for each partition.
-    pub(crate) async fn purge_queue(&self, group: &str, topic: &str) -> Result<Vec<Result<i64>>> {
+    /// Sets `is_uncounted` if an attempt has failed that may have finished some.
+    pub(crate) async fn purge_queue(
+        &self,
+        group: &str,
+        topic: &str,
+        is_uncounted: &Cell<bool>,
+    ) -> Result<Vec<Result<i64>>> {
         let partitions = stream::iter(self.topic(topic).await?.indexes());
-        let purges = partitions.map(|partition| self.ask_leader(request(PURGE, group, topic, partition)));
+        let purges = partitions.map(|partition| {
+            self.changing(move || async move {
+                let leader = Target::Broker(self.topic(topic).await?.leader(partition)?);
+                let purged = self.backlog(leader, &request(PURGE, group, topic, partition)).await;
+                purged.inspect_err(|error| is_uncounted.set(is_uncounted.get() || error.leaves_doubt()))
+            })
+        });
         Ok(purges.buffered(PARALLEL).map_ok(|purged| purged.records).collect().await)
     }
 

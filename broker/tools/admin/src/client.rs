@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -97,6 +98,8 @@ pub struct Admin {
     /// The broker that gets the requests for [`Target::Any`], until one of them fails.
     preferred: Mutex<Option<i32>>,
     pool: ConnectionPool<Target, Box<dyn Connection>>,
+    /// How many requests have got a connection.
+    sent: AtomicU64,
     /// See [`Self::look_up`].
     hedges: bool,
     /// See [`Self::portable`].
@@ -115,6 +118,7 @@ impl Admin {
             brokers,
             preferred,
             pool,
+            sent: AtomicU64::new(0),
             hedges: false,
             is_portable: false,
         }
@@ -173,8 +177,21 @@ impl Admin {
         version: i16,
         read: impl Fn(R::Response) -> Result<T>,
     ) -> Result<T> {
-        let result = self.retrying(|| async { self.send(target, request, version).await.and_then(&read) }).await;
-        result.map_err(|error| error.in_api(R::KEY))
+        self.call_as(is_change(R::KEY), target, request, version, read).await
+    }
+
+    /// Like [`Self::call`], for a request whose API does not tell whether it is a [change](Self::changing).
+    pub(crate) async fn call_as<R: Request, T>(
+        &self,
+        is_change: bool,
+        target: Target,
+        request: &R,
+        version: i16,
+        read: impl Fn(R::Response) -> Result<T>,
+    ) -> Result<T> {
+        let attempt =
+            || async { self.send(target, request, version).await.and_then(&read).map_err(|it| it.in_api(R::KEY)) };
+        self.repeat(is_change, attempt).await
     }
 
     /// Sends each broker its read-only request, concurrently and once.
@@ -213,13 +230,25 @@ impl Admin {
 
     /// Repeats `attempt` while it fails with a transient error and the retry period lasts.
     pub async fn retrying<T, F: Future<Output = Result<T>>>(&self, attempt: impl Fn() -> F) -> Result<T> {
+        self.repeat(false, attempt).await
+    }
+
+    /// Like [`Self::retrying`], for a change. The error says so if any attempt may have made it.
+    pub(crate) async fn changing<T, F: Future<Output = Result<T>>>(&self, attempt: impl Fn() -> F) -> Result<T> {
+        self.repeat(true, attempt).await
+    }
+
+    async fn repeat<T, F: Future<Output = Result<T>>>(&self, is_change: bool, attempt: impl Fn() -> F) -> Result<T> {
         let mut backoff = self.backoff();
+        let mut is_in_doubt = false;
         loop {
+            let sent = self.sent.load(Ordering::Relaxed);
             let error = match attempt().await {
                 Ok(value) => return Ok(value),
                 Err(error) => error,
             };
-            backoff.after(error).await?;
+            is_in_doubt |= is_change && error.leaves_doubt() && self.sent.load(Ordering::Relaxed) > sent;
+            backoff.after(error).await.map_err(|error| if is_in_doubt { error.in_doubt() } else { error })?;
         }
     }
 
@@ -252,6 +281,7 @@ impl Admin {
             };
             let request = &request;
             let exchange = |mut connection: Box<dyn Connection>| async move {
+                self.sent.fetch_add(1, Ordering::Relaxed);
                 let response = connection.exchange_within(request.clone(), REQUEST_TIMEOUT).await?;
                 Ok((response, connection))
             };
@@ -287,6 +317,24 @@ impl Admin {
         let broker = self.brokers.lock().get(&id).cloned();
         broker.ok_or_else(|| AdminError::new(ErrorKind::NotFound, format!("broker {id} is not registered")))
     }
+}
+
+fn is_change(key: ApiKey) -> bool {
+    matches!(
+        key,
+        ApiKey::AddRaftVoter
+            | ApiKey::AlterClientQuotas
+            | ApiKey::AlterPartitionReassignments
+            | ApiKey::AlterReplicaLogDirs
+            | ApiKey::AlterUserScramCredentials
+            | ApiKey::CreateAcls
+            | ApiKey::CreatePartitions
+            | ApiKey::DeleteAcls
+            | ApiKey::DeleteTopics
+            | ApiKey::ElectLeaders
+            | ApiKey::RemoveRaftVoter
+            | ApiKey::UnregisterBroker
+    )
 }
 
 /// Returns the newest version that a [portable](Admin::portable) client sends.

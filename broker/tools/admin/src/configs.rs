@@ -213,7 +213,7 @@ impl Admin {
         let (resource_type, resource_name) = resource.to_wire();
         let resources = vec![AlterConfigsResource { resource_type, resource_name, configs }];
         let request = IncrementalAlterConfigsRequest { resources, validate_only };
-        self.call(resource.target(), &request, 1, |response| {
+        self.call_as(!validate_only, resource.target(), &request, 1, |response| {
             let result = single(response.responses)?;
             check(result.error_code, result.error_message.as_deref())
         })

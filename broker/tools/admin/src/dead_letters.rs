@@ -217,12 +217,12 @@ impl Admin {
             selections.push(Selection { filter, key: None, topic: Some(origin.topic), since_ms: Some(timestamp) });
         }
         for (id, selection) in chosen.iter().zip(selections) {
-            let mut redrive = self.redrive(queue, None, &selection, false).await?;
-            redrive.restrict_to(id.partition, id.offset);
             let partly = |error: AdminError| match totals.sent {
                 0 => error,
                 sent => error.about(format_args!("sent {}, but not all", count(sent, "job"))),
             };
+            let mut redrive = self.redrive(queue, None, &selection, false).await.map_err(partly)?;
+            redrive.restrict_to(id.partition, id.offset);
             while redrive.step(1, now_ms).await.map_err(partly)? {}
             totals.sent += redrive.totals.sent;
             totals.unavailable += redrive.totals.unavailable;

@@ -6,7 +6,7 @@ mod dead_letters;
 mod defaults;
 mod guardrails;
 pub mod integrity;
-mod nodes;
+pub(crate) mod nodes;
 mod passwords;
 mod replication;
 mod reports;
@@ -280,7 +280,7 @@ impl Admin {
         Ok(Vec::from_iter(Finding::new(Severity::Critical, "schemas", summary, remedy).affecting(names.iter())))
     }
 
-    async fn broker_configs(&self, brokers: &[i32], keys: &[&str]) -> Vec<(i32, Result<Vec<ConfigEntry>>)> {
+    pub(crate) async fn broker_configs(&self, brokers: &[i32], keys: &[&str]) -> Vec<(i32, Result<Vec<ConfigEntry>>)> {
         let requests = brokers.iter().map(|id| (*id, describe_request(&[Resource::Broker(*id)], keys))).collect();
         let responses = self.query_each_within(requests, 4, PROBE_TIMEOUT).await.into_iter();
         responses

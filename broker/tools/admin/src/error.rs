@@ -10,6 +10,7 @@ pub type Result<T, E = AdminError> = std::result::Result<T, E>;
 const CLUSTER_DENIAL: &str = "permission denied; this user needs an ACL on the cluster";
 const GROUP_DENIAL: &str = "permission denied; this user needs an ACL on the group";
 const TOPIC_DENIAL: &str = "permission denied; this user needs an ACL on the topic";
+const DOUBT: &str = "The change may have been made; check before you repeat it";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -111,6 +112,17 @@ impl AdminError {
         }
     }
 
+    /// Whether a request that was sent may have had its effect, despite this error.
+    pub(crate) fn leaves_doubt(&self) -> bool {
+        matches!(self.kind, ErrorKind::Unreachable | ErrorKind::Failed)
+            && self.code != Some(ErrorCode::LeaderNotAvailable)
+    }
+
+    /// Adds that the change may have been made.
+    pub(crate) fn in_doubt(self) -> Self {
+        Self { message: format!("{}. {DOUBT}", self.message), ..self }
+    }
+
     /// Whether the same request may succeed later.
     pub fn is_transient(&self) -> bool {
         match self.kind {
@@ -192,6 +204,16 @@ pub(crate) fn check(code: i16, message: Option<&str>) -> Result<()> {
         error.message = format!("permission denied. {}", message.trim_end_matches('.'));
     }
     Err(error)
+}
+
+/// Returns the first error of a change of several items, with the number of those that it has changed.
+pub(crate) fn check_all(results: impl IntoIterator<Item = Result<()>>, verb: &str, noun: &str) -> Result<()> {
+    let results = Vec::from_iter(results);
+    let (done, all) = (results.iter().flatten().count(), crate::count(results.len(), noun));
+    let first: Result<()> = results.into_iter().collect();
+    first.map_err(
+        |error| if done == 0 { error } else { error.about(format_args!("{verb} {done} of {all}, but not all")) },
+    )
 }
 
 /// Returns a function that names the operation in a denial on a topic. Kafka's responses have only the error code.

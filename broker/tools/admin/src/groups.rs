@@ -315,7 +315,7 @@ impl Admin {
     pub async fn delete_group(&self, name: &str) -> Result<()> {
         const IS_QUEUE: &str = "it is a queue, whose jobs would reach no worker; use `goatq queue delete`";
         let request = DeleteGroupsRequest { groups_names: vec![name.into()] };
-        self.retrying(|| async {
+        self.changing(|| async {
             let response = self.send(self.coordinator(name).await?, &request, 2).await?;
             let code = single(response.results)?.error_code;
             let checked = match code == ErrorCode::NonEmptyGroup.code() && self.is_idle_share_group(name).await {

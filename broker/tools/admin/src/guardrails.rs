@@ -106,6 +106,6 @@ impl Admin {
             return Err(AdminError::new(ErrorKind::Conflict, GuardrailError::FormatLevel(level).to_string()));
         }
         let request = GuardrailsRequest { change: serde_json::json!(change).to_string().into(), validate_only };
-        self.call(Target::Any, &request, VERSION, Guardrails::read).await
+        self.call_as(!validate_only, Target::Any, &request, VERSION, Guardrails::read).await
     }
 }

@@ -7,6 +7,7 @@ mod acls;
 pub mod configs;
 mod deletions;
 mod guardrails;
+mod mirrored;
 mod moves;
 mod roles;
 mod teams;
@@ -53,16 +54,18 @@ enum Step {
 
 impl Plan {
     pub async fn apply(&self, admin: &Admin) -> Result<()> {
-        for step in &self.steps {
-            match step {
-                Step::Configure(resource, changes) => admin.alter_configs(resource, changes).await?,
-                Step::Reassign(topic, targets) => admin.reassign(topic, targets).await?,
-                Step::CreateAcls(acls) => admin.create_acls(acls).await?,
-                Step::DeleteAcls(acls) => admin.delete_acls(acls).await?,
-                Step::ChangeGuardrails(change) => admin.change_guardrails(change, false).await.map(drop)?,
-                Step::DeleteTopic(name) => admin.delete_topic(name).await?,
-                Step::DeleteUser(name) => admin.delete_user(name).await?,
-            }
+        for (index, step) in self.steps.iter().enumerate() {
+            let applied = match step {
+                Step::Configure(resource, changes) => admin.alter_configs(resource, changes).await,
+                Step::Reassign(topic, targets) => admin.reassign(topic, targets).await,
+                Step::CreateAcls(acls) => admin.create_acls(acls).await,
+                Step::DeleteAcls(acls) => admin.delete_acls(acls).await,
+                Step::ChangeGuardrails(change) => admin.change_guardrails(change, false).await.map(drop),
+                Step::DeleteTopic(name) => admin.delete_topic(name).await,
+                Step::DeleteUser(name) => admin.delete_user(name).await,
+            };
+            applied
+                .map_err(|error| if index == 0 { error } else { error.about("applied only a part of the change") })?;
         }
         Ok(())
     }

@@ -4,10 +4,16 @@ mod alter;
 pub mod configs;
 mod create;
 
+use std::cell::Cell;
+use std::collections::BTreeSet;
+
+use goatq_config::queue::GroupQueue;
+
 pub use alter::QueueChange;
 pub(crate) use create::DEFAULT_PREFIX;
 pub use create::{Creation, NewQueue};
 
+use crate::queue_summaries::QueueDetail;
 use crate::{Admin, AdminError, ErrorKind, count};
 
 /// The group configs for the delay and the TTL, each with the topic config that serves below format level 3.
@@ -38,17 +44,53 @@ pub async fn purge(admin: &Admin, operator: &dyn Operator, queue: &str) -> anyho
         let message = "a purge needs format level 3; run `goatq cluster upgrade`, or `goatq group reset-offsets`";
         return Err(AdminError::new(ErrorKind::Conflict, message).into());
     }
-    let summary = admin.describe_queue(queue).await?.summary;
-    let waiting = count(summary.depth - summary.in_flight, "waiting job");
-    operator.confirm(&format!("Discard the {waiting} of queue {queue}, without dead letters?"))?;
-    let mut results = Vec::new();
-    for topic in &summary.topics {
-        results.extend(admin.purge_queue(queue, topic).await.unwrap_or_else(|error| vec![Err(error)]));
+    let detail = admin.describe_queue(queue).await?;
+    let topics = purged_topics(admin, &detail).await?;
+    let summary = &detail.summary;
+    let waiting = summary.counted.describe(summary.depth - summary.in_flight, "waiting job");
+    operator.confirm(&format!(
+        "Queue {queue} has {waiting} now. Discard all, also those that arrive until then, without dead letters?"
+    ))?;
+    let (mut results, is_uncounted) = (Vec::new(), Cell::new(false));
+    for topic in &topics {
+        results.extend(admin.purge_queue(queue, topic, &is_uncounted).await.unwrap_or_else(|error| vec![Err(error)]));
     }
     let purged = results.iter().flatten().sum();
-    match results.into_iter().find_map(Result::err) {
-        None => Ok(purged),
-        Some(error) if purged == 0 => Err(error.into()),
-        Some(error) => Err(error.about(format_args!("purged {}, but not all", count(purged, "job"))).into()),
+    let jobs = count(purged, "job");
+    let Some(error) = results.into_iter().find_map(Result::err) else {
+        if is_uncounted.get() {
+            operator.note("An attempt has failed on the way, so more jobs may be gone than are counted here.");
+        }
+        return Ok(purged);
+    };
+    Err(match (purged, is_uncounted.get()) {
+        (0, false) => error,
+        (0, true) => error.about("the purge has failed, but jobs may be gone"),
+        (_, false) => error.about(format_args!("purged {jobs}, but not all")),
+        (_, true) => error.about(format_args!("purged at least {jobs}, but perhaps not all")),
     }
+    .into())
+}
+
+/// Fails if the user is known not to see all topics of the queue, or sees none.
+async fn purged_topics(admin: &Admin, queue: &QueueDetail) -> crate::Result<BTreeSet<String>> {
+    let QueueDetail { summary, partitions, configs, .. } = queue;
+    let mut topics = summary.topics.clone();
+    topics.extend(partitions.iter().map(|row| row.topic.clone()));
+    let own =
+        configs.iter().filter(|it| it.topic.is_none()).filter_map(|it| Some((it.name.clone(), it.value.clone()?)));
+    let registered = GroupQueue::build(&own.collect()).topics;
+    for name in &registered {
+        let topic = configs::if_found(admin.topic(name).await).map_err(|error| error.also_needing("Read"))?;
+        topics.extend(topic.map(|topic| topic.name));
+    }
+    if topics.is_empty() && registered.is_empty() {
+        let name = &summary.name;
+        return Err(admin.share_group(name).await?.error.unwrap_or_else(|| {
+            let message =
+                format!("queue {name} reads no topic that this user may describe; a purge needs Read on its topic");
+            AdminError::new(ErrorKind::Denied, message)
+        }));
+    }
+    Ok(topics)
 }

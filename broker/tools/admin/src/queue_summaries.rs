@@ -10,11 +10,32 @@ use super::groups::{Group, GroupType};
 use super::queues::{self, QueuePartition};
 use super::{Admin, AdminError, ErrorKind, Result};
 
+/// How many of a queue's partitions its totals cover.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Counted {
+    All,
+    Part,
+    Nothing,
+}
+
+impl Counted {
+    /// Formats a total, as in `at least 2 jobs`.
+    pub fn describe(self, total: i64, noun: &str) -> String {
+        match self {
+            Self::All => crate::count(total, noun),
+            Self::Part => format!("at least {}", crate::count(total, noun)),
+            Self::Nothing => format!("an unknown number of {noun}s"),
+        }
+    }
+}
+
 #[derive(Debug, Clone, Serialize)]
 pub struct QueueSummary {
     pub name: String,
     pub topics: BTreeSet<String>,
     pub consumers: usize,
+    pub counted: Counted,
     pub depth: i64,
     pub in_flight: i64,
     pub delayed: i64,
@@ -62,7 +83,16 @@ impl QueueSummary {
         if reported < expected {
             problems.insert(format!("the figures cover {reported} of {expected} partitions"));
         }
+        if reported == 0 && group.offsets.is_empty() && group.error.is_none() {
+            problems.insert("its figures are unknown, because it reads no topic that you may describe".to_owned());
+        }
+        let is_partial = reported < expected || group.error.is_some();
         Self {
+            counted: match reported {
+                0 if is_partial || group.offsets.is_empty() => Counted::Nothing,
+                _ if is_partial => Counted::Part,
+                _ => Counted::All,
+            },
             name: group.listing.name.clone(),
             topics: group.topics(),
             consumers: group.members.len(),

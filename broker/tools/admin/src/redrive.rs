@@ -233,7 +233,11 @@ impl Redrive<'_> {
         self.totals.sent += count - skipped;
         self.totals.invalid = self.totals.invalid.map(|invalid| invalid + skipped);
         if count > 0 || self.totals.unavailable > unavailable {
-            self.history.save(now_ms).await?;
+            let sent = if self.dry_run { 0 } else { count - skipped };
+            self.history.save(now_ms).await.map_err(|error| match sent {
+                0 => error,
+                _ => error.about(format_args!("sent {}, which another redrive may repeat", crate::count(sent, "job"))),
+            })?;
         }
         Ok(true)
     }
@@ -264,6 +268,7 @@ impl Redrive<'_> {
         self.skipped.extend(producer.skipped.iter().map(|(index, reason)| format!("{}: {reason}", letter(*index))));
         sent.map(drop).map_err(|error| match producer.refused_record(&error) {
             Some(index) => error.about(format_args!("{} is invalid (--skip-invalid sends the others)", letter(index))),
+            None if error.leaves_doubt() => error.in_doubt(),
             None => error,
         })
     }

@@ -1,6 +1,6 @@
 //! Resets a group's offsets in two steps, so that the user can review the plan.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::LocalBoxFuture;
 use goatq_protocol::message::alter_share_group_offsets::{AlterSharePartition, AlterShareTopic};
@@ -8,10 +8,10 @@ use goatq_protocol::message::offset_commit::{OffsetCommitRequestPartition, Offse
 use goatq_protocol::message::{AlterShareGroupOffsetsRequest, OffsetCommitRequest};
 use serde::{Deserialize, Serialize};
 
-use super::error::{check_partition, on_topic};
+use super::error::{check_all, check_partition, on_topic};
 use super::groups::GroupType;
 use super::offsets::{Located, Position};
-use super::{Admin, AdminError, ErrorKind, Result, check};
+use super::{Admin, AdminError, ErrorKind, Result, check, count};
 
 /// Offsets by topic and partition.
 pub type PartitionOffsets = BTreeMap<String, BTreeMap<i32, i64>>;
@@ -36,6 +36,9 @@ pub struct ResetPlan {
     pub members: usize,
     /// Sorted by topic and partition.
     pub changes: Vec<OffsetChange>,
+    /// Empty until [`Admin::warn_of_reset`].
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 #[derive(Debug, Clone, Serialize)]
@@ -150,13 +153,33 @@ impl Admin {
                 exists: current.is_some(),
                 members: current.map_or(0, |group| group.members.len()),
                 changes,
+                warnings: Vec::new(),
             })
         })
     }
 
+    /// Adds the jobs that a share group drops or repeats, and the mirrors that would undo the reset.
+    pub async fn warn_of_reset(&self, plan: &mut ResetPlan) {
+        let group = &plan.group;
+        if plan.group_type == GroupType::Share {
+            let shifts = plan.changes.iter().filter_map(|change| Some(change.to - change.from?));
+            let skipped: i64 = shifts.clone().filter(|by| *by > 0).sum();
+            if skipped > 0 {
+                let jobs = count(skipped, "waiting job");
+                plan.warnings.push(format!("Group {group} drops up to {jobs}, without dead letters."));
+            }
+            if shifts.min().is_some_and(|by| by < 0) {
+                plan.warnings.push(format!("Group {group} runs its finished jobs from the new offsets on again."));
+            }
+        }
+        let topics = BTreeSet::from_iter(plan.changes.iter().map(|change| change.topic.clone()));
+        plan.warnings.extend(self.undone_offsets(group, topics).await);
+    }
+
     pub fn apply_reset<'a>(&'a self, plan: &'a ResetPlan) -> LocalBoxFuture<'a, Result<()>> {
         Box::pin(async move {
-            self.retrying(|| async {
+            self.changing(|| async {
+                let mut results = Vec::new();
                 let coordinator = self.coordinator(&plan.group).await?;
                 if plan.group_type == GroupType::Share {
                     let response = self.send(coordinator, &plan.share_request(), 0).await?;
@@ -164,19 +187,22 @@ impl Admin {
                     for topic in response.responses {
                         for result in topic.partitions {
                             let message = result.error_message.as_deref();
-                            check_partition(&topic.topic_name, result.partition_index, result.error_code, message)
-                                .map_err(on_topic("Read"))?;
+                            results.push(check_partition(
+                                &topic.topic_name,
+                                result.partition_index,
+                                result.error_code,
+                                message,
+                            ));
                         }
                     }
                 } else {
                     for topic in self.send(coordinator, &commit_request(&plan.group, &plan.changes), 9).await?.topics {
                         for result in topic.partitions {
-                            check_partition(&topic.name, result.partition_index, result.error_code, None)
-                                .map_err(on_topic("Read"))?;
+                            results.push(check_partition(&topic.name, result.partition_index, result.error_code, None));
                         }
                     }
                 }
-                Ok(())
+                check_all(results, "reset", "offset").map_err(on_topic("Read"))
             })
             .await
             .map_err(|error| error.needing_on_group("Read"))

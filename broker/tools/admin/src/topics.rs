@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use super::cluster::{Broker, LogDir};
 use super::configs::{ConfigEntry, Resource, min_in_sync_note};
-use super::error::{check_partition, no_leader, on_topic};
+use super::error::{check_all, check_partition, no_leader, on_topic};
 use super::{Admin, AdminError, ErrorKind, Result, TIMEOUT_MS, Target, check, single};
 
 #[derive(Debug, Clone, Default, Serialize)]
@@ -320,7 +320,7 @@ impl Admin {
             configs: topic.configs.clone().into_iter().map(config).collect(),
         }];
         let request = CreateTopicsRequest { topics, timeout_ms: TIMEOUT_MS, validate_only };
-        self.call(Target::Any, &request, 7, |response| {
+        self.call_as(!validate_only, Target::Any, &request, 7, |response| {
             let result = single(response.topics)?;
             check(result.error_code, result.error_message.as_deref())?;
             let partitions = result.num_partitions;
@@ -353,22 +353,29 @@ impl Admin {
 
     /// Deletes the records before the given offset of each partition.
     pub async fn delete_records(&self, name: &str, offsets: &BTreeMap<i32, i64>) -> Result<()> {
-        self.retrying(|| async {
+        self.changing(|| async {
             let topic = self.topic(name).await?;
             let mut leaders: BTreeMap<i32, Vec<_>> = BTreeMap::new();
             for (&partition_index, &offset) in offsets {
                 let partitions = leaders.entry(topic.leader(partition_index)?).or_default();
                 partitions.push(DeleteRecordsPartition { partition_index, offset });
             }
+            let mut results = Vec::new();
             for (leader, partitions) in leaders {
+                let number = partitions.len();
                 let topics = vec![DeleteRecordsTopic { name: name.into(), partitions }];
                 let request = DeleteRecordsRequest { topics, timeout_ms: TIMEOUT_MS };
-                for result in single(self.send(Target::Broker(leader), &request, 2).await?.topics)?.partitions {
-                    check_partition(name, result.partition_index, result.error_code, None)
-                        .map_err(on_topic("Delete"))?;
+                match self.send(Target::Broker(leader), &request, 2).await.and_then(|it| single(it.topics)) {
+                    Ok(topic) => results.extend(
+                        topic
+                            .partitions
+                            .iter()
+                            .map(|result| check_partition(name, result.partition_index, result.error_code, None)),
+                    ),
+                    Err(error) => results.extend(vec![Err(error); number]),
                 }
             }
-            Ok(())
+            check_all(results, "trimmed", "partition").map_err(on_topic("Delete"))
         })
         .await
     }

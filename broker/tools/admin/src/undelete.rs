@@ -8,7 +8,9 @@ use goatq_metadata::topic_name::hidden;
 use goatq_protocol::{ErrorCode, Uuid};
 use goatq_rpc::undelete::{DeletedTopic, LIST, PURGE, UNDELETE, UndeleteRequest, VERSION};
 
+use super::configs::value_of;
 use super::error::on_topic;
+use super::plan::span;
 use super::{Admin, AdminError, ErrorKind, Result, Target, check};
 
 /// What a user must know before or after an undelete.
@@ -23,6 +25,16 @@ impl Admin {
             return Ok(Vec::new());
         }
         self.call_undelete(UndeleteRequest { operation: LIST, ..Default::default() }).await
+    }
+
+    /// Says for how long a deleted topic stays recoverable, as far as the user may know.
+    pub async fn undelete_hint(&self) -> String {
+        const KEY: &str = "deleted.topic.retention.ms";
+        match self.any_brokers_configs().await.and_then(|configs| value_of::<i64>(&configs, KEY)) {
+            Some(0) => format!("A deletion is final, because {KEY} is 0"),
+            Some(ms) => format!("Topics stay recoverable for {}, unless a disk needs the space", span(ms)),
+            None => format!("Topics stay recoverable only if {KEY} was set at their deletion"),
+        }
     }
 
     /// Returns the partitions of recoverable topics that have a replica on one of these brokers, under their hidden names.
@@ -56,7 +68,7 @@ impl Admin {
     }
 
     async fn call_undelete(&self, request: UndeleteRequest) -> Result<Vec<DeletedTopic>> {
-        self.call(Target::Any, &request, VERSION, |response| {
+        self.call_as(request.operation != LIST, Target::Any, &request, VERSION, |response| {
             check(response.error_code, response.error_message.as_deref())
                 .map_err(on_topic("Delete"))
                 .map(|()| response.topics)

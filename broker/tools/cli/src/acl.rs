@@ -227,8 +227,10 @@ pub(crate) async fn run(admin: &Admin, args: &ClientArgs, command: &AclCommand) 
             let acls = selection.matching(admin).await?;
             if !acls.is_empty() {
                 args.note(table(&acls));
+                let plan = admin.plan_acl_deletion(acls.clone()).await;
+                plan.warnings.iter().for_each(|warning| warn(warning));
                 args.confirm(format!("Delete {}?", count(acls.len(), "ACL")))?;
-                admin.delete_acls(&acls).await?;
+                plan.apply(admin).await?;
             }
             args.finish(&acls, || format!("Deleted {}.", count(acls.len(), "ACL")))
         }

@@ -20,7 +20,7 @@ use serde_json::json;
 
 use super::connect::ClientArgs;
 use super::table::{Table, age, escape, optional};
-use goatq_admin::queue_summaries::{QueueDetail, QueueSummary};
+use goatq_admin::queue_summaries::{Counted, QueueDetail, QueueSummary};
 use goatq_admin::{Admin, AdminError, ErrorKind};
 
 #[derive(Debug, Subcommand)]
@@ -109,7 +109,9 @@ fn summaries(queues: &[QueueSummary]) -> String {
     for queue in queues {
         let QueueSummary { name, consumers, depth, in_flight, delayed, dead_lettered, .. } = queue;
         let topics = Vec::from_iter(queue.topics.clone()).join(",");
-        table.row(&[name, &topics, consumers, depth, in_flight, delayed, dead_lettered, &age(queue.oldest_age_ms)]);
+        let [depth, in_flight, delayed, dead_lettered] = [depth, in_flight, delayed, dead_lettered]
+            .map(|total| optional((queue.counted != Counted::Nothing).then_some(total)));
+        table.row(&[name, &topics, consumers, &depth, &in_flight, &delayed, &dead_lettered, &age(queue.oldest_age_ms)]);
         warnings.extend(queue.problems.iter().map(|problem| escape(&format!("Warning: {name}: {problem}")) + "\n"));
     }
     table.or("No queues.") + &warnings

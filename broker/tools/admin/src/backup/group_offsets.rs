@@ -117,8 +117,14 @@ impl Admin {
         changes: &[OffsetChange],
     ) -> Result<bool> {
         for changes in changes.chunks(OFFSETS_PER_COMMIT) {
-            let plan =
-                ResetPlan { group: group.to_owned(), group_type, exists: false, members: 0, changes: changes.to_vec() };
+            let plan = ResetPlan {
+                group: group.to_owned(),
+                group_type,
+                exists: false,
+                members: 0,
+                changes: changes.to_vec(),
+                warnings: Vec::new(),
+            };
             match self.apply_reset(&plan).await {
                 Err(error) if error.kind == ErrorKind::Conflict => return Ok(false),
                 result => result.map_err(|error| error.about(format_args!("group {group}")))?,

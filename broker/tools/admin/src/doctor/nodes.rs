@@ -12,7 +12,7 @@ use super::Severity::{Critical, Warning};
 use crate::cluster::{Cluster, Quorum};
 use crate::configs::{ConfigEntry, value_of};
 
-pub(super) const RESERVE_KEYS: [&str; 2] = ["log.dir.reserve.bytes", "log.dir.reserve.percent"];
+pub(crate) const RESERVE_KEYS: [&str; 2] = ["log.dir.reserve.bytes", "log.dir.reserve.percent"];
 const LOW_SPACE_PERCENT: u64 = 15;
 const CERTIFICATE_WARNING_DAYS: i64 = 30;
 const CERTIFICATE_CRITICAL_DAYS: i64 = 7;
@@ -45,12 +45,16 @@ pub(super) fn few_voters(quorum: &Quorum, cluster: &Cluster) -> Option<Finding> 
     is_fragile.then(|| Finding::new(Warning, "quorum", summary, remedy))
 }
 
-pub(super) fn disks(id: i32, dirs: &[DescribeLogDirsResult], configs: &[ConfigEntry]) -> Vec<Finding> {
+pub(crate) fn reserve(configs: &[ConfigEntry]) -> Reserve {
     let [bytes, percent] = RESERVE_KEYS;
-    let reserve = Reserve {
+    Reserve {
         bytes: value_of(configs, bytes).unwrap_or_default(),
         percent: value_of(configs, percent).unwrap_or_default(),
-    };
+    }
+}
+
+pub(super) fn disks(id: i32, dirs: &[DescribeLogDirsResult], configs: &[ConfigEntry]) -> Vec<Finding> {
+    let reserve = reserve(configs);
     let findings = dirs.iter().filter_map(|dir| {
         let path = &dir.log_dir;
         if dir.error_code != 0 {

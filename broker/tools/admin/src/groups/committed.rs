@@ -37,7 +37,7 @@ impl Admin {
 
     /// Deletes a group's offsets in a topic that it no longer reads.
     pub async fn delete_offsets(&self, group: &str, topic: &str) -> Result<()> {
-        self.retrying(|| async {
+        self.changing(|| async {
             let listing = single(self.find_groups(&[group.to_owned()]).await?)?;
             let coordinator = Target::Broker(listing.coordinator);
             let group_id = group.into();

@@ -70,6 +70,20 @@ impl Plan {
     }
 }
 
+impl Admin {
+    /// Takes the ACLs as they are stored, so that a malformed one can be deleted.
+    pub async fn plan_acl_deletion(&self, acls: Vec<Acl>) -> Plan {
+        let mut plan = Plan::default();
+        plan.changes.extend(acls.iter().map(|acl| format!("Delete the ACL to {acl}.")));
+        if figure(self.knows_roles()).await == Some(true) {
+            plan.warnings.extend(self.stops(&[], &acls).await);
+        }
+        plan.warnings.extend(self.undone_revocations().await);
+        plan.steps.push(Step::DeleteAcls(acls));
+        plan
+    }
+}
+
 fn check(Acl { host, resource_type, resource_name: name, pattern_type, operation, .. }: &Acl) -> Result<()> {
     let subject = name.strip_prefix(SUBJECT_ACL_PREFIX).filter(|_| *resource_type == ResourceType::Topic);
     let noun = if subject.is_some() { "subject".to_owned() } else { resource_type.to_string() };

@@ -78,6 +78,9 @@ impl Admin {
                 });
                 plan.warnings.extend(value.as_deref().and_then(|value| short_retention(key, value)));
             }
+            if let Resource::Topic(name) = &resource {
+                plan.warnings.extend(self.undone_configs(name, &changes).await);
+            }
             plan.warnings.extend(match &resource {
                 Resource::Topic(name) => self.topic_warnings(name, &changes, now_ms).await?,
                 Resource::Cluster => self.cluster_warnings(&changes).await,
@@ -160,7 +163,7 @@ impl Admin {
     }
 
     /// Asks up to three brokers, and takes the first response.
-    pub(super) async fn any_brokers_configs(&self) -> Option<Vec<ConfigEntry>> {
+    pub(crate) async fn any_brokers_configs(&self) -> Option<Vec<ConfigEntry>> {
         let brokers = self.cluster().await.ok().map(|cluster| cluster.live_brokers()).filter(|ids| !ids.is_empty())?;
         let describe = |id| Box::pin(async move { self.configs(&Resource::Broker(id)).await });
         Some(figure(select_ok(brokers.into_iter().take(3).map(describe))).await?.0)

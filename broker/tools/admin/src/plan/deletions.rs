@@ -4,15 +4,43 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::LocalBoxFuture;
 use goatq_metadata::decide::undelete::INTERNAL_TOPICS;
+use goatq_protocol::message::DescribeLogDirsRequest;
+use goatq_protocol::message::describe_log_dirs::DescribableLogDirTopic;
+use goatq_storage::io::Space;
 
+use super::mirrored::{Copying, actor};
 use super::{Plan, Step, figure, records, span};
 use crate::acls::Acl;
 use crate::configs::value_of;
+use crate::doctor::nodes::{RESERVE_KEYS, reserve};
 use crate::queues::{self, QueuePartition};
 use crate::topics::Topic;
 use crate::{Admin, Result, count};
 
 const FINAL: &str = "The deletion is final.";
+
+/// Says whether a deletion can be undone. `crowded` is a broker that would purge the topic for its space.
+fn finality(name: &str, retention_ms: Option<i64>, copying: &Copying, crowded: Option<i32>) -> String {
+    match (retention_ms, copying, crowded) {
+        _ if INTERNAL_TOPICS.contains(&name) => FINAL.to_owned(),
+        (_, Copying::Yes(mirror), _) => format!(
+            "{FINAL} {} copies topic {name}, and creates it again while the source has it.",
+            actor(mirror.as_ref())
+        ),
+        (Some(0), ..) => FINAL.to_owned(),
+        (_, _, Some(id)) => format!(
+            "The deletion is as good as final. Broker {id} is short of disk space, and can purge topic {name} within \
+             seconds."
+        ),
+        (Some(ms), Copying::No, None) => {
+            format!("You can undelete it for {}, unless a disk needs the space.", span(ms))
+        }
+        (Some(ms), Copying::Unknown, None) => {
+            format!("You can undelete it for {}, unless a disk needs the space or a mirror still copies it.", span(ms))
+        }
+        (None, ..) => "The deletion may be final. No broker has shown you deleted.topic.retention.ms.".to_owned(),
+    }
+}
 
 /// Says what the queues that the user may see lose with a topic.
 fn queue_warnings(name: &str, topic: Option<&Topic>, rows: &[QueuePartition]) -> Vec<String> {
@@ -38,22 +66,18 @@ impl Admin {
     pub fn plan_topic_deletions<'a>(&'a self, names: &'a [String]) -> LocalBoxFuture<'a, Vec<Plan>> {
         Box::pin(async move {
             let topics = self.topics(Some(names)).await.unwrap_or_default();
-            let (configs, rows, counts) = tokio::join!(
+            let (configs, rows, counts, copying, crowded) = tokio::join!(
                 self.any_brokers_configs(),
                 figure(queues::describe(self, None)),
-                figure(async { Ok(self.count_records(&topics).await) })
+                figure(async { Ok(self.count_records(&topics).await) }),
+                self.copying(names),
+                figure(self.crowded(&topics))
             );
-            let finality = match configs.map(|configs| value_of::<i64>(&configs, "deleted.topic.retention.ms")) {
-                Some(None | Some(0)) => FINAL.to_owned(),
-                Some(Some(ms)) => format!(
-                    "You can undelete it for {}, unless a disk needs the space or a mirror still copies it.",
-                    span(ms)
-                ),
-                None => "The deletion may be final. No broker has shown you deleted.topic.retention.ms.".to_owned(),
-            };
+            let retention_ms = configs.map(|it| value_of::<i64>(&it, "deleted.topic.retention.ms").unwrap_or(0));
             let plan = |name: &String| {
-                let finality = if INTERNAL_TOPICS.contains(&name.as_str()) { FINAL } else { &finality };
-                let mut warnings = vec![finality.to_owned()];
+                let copying = copying.get(name).unwrap_or(&Copying::Unknown);
+                let crowded = crowded.as_ref().and_then(|brokers| brokers.get(name).copied());
+                let mut warnings = vec![finality(name, retention_ms, copying, crowded)];
                 let number = counts.as_ref().and_then(|counts| *counts.get(name)?);
                 warnings.extend((number != Some(0)).then(|| format!("Topic {name} has {}.", records(number))));
                 let topic = topics.iter().find(|topic| topic.name == *name);
@@ -63,6 +87,26 @@ impl Admin {
             };
             names.iter().map(plan).collect()
         })
+    }
+
+    /// Returns the topics that have data in a log directory with less than twice its reserve, each with that broker.
+    async fn crowded(&self, topics: &[Topic]) -> Result<BTreeMap<String, i32>> {
+        let selection =
+            |it: &Topic| DescribableLogDirTopic { topic: it.name.as_str().into(), partitions: it.indexes() };
+        let topics = Some(topics.iter().map(selection).collect());
+        let dirs = self.query_log_dirs(DescribeLogDirsRequest { topics }).await?;
+        let brokers = Vec::from_iter(BTreeSet::from_iter(dirs.iter().map(|dir| dir.broker)));
+        let configs = BTreeMap::from_iter(self.broker_configs(&brokers, &RESERVE_KEYS).await);
+        let mut crowded = BTreeMap::new();
+        for dir in dirs {
+            if let (Some(Ok(configs)), Some(total), Some(available)) =
+                (configs.get(&dir.broker), dir.total_bytes, dir.free_bytes)
+                && available < reserve(configs).on(Space { total, available }).saturating_mul(2)
+            {
+                crowded.extend(dir.replicas.into_iter().filter(|it| it.bytes > 0).map(|it| (it.topic, dir.broker)));
+            }
+        }
+        Ok(crowded)
     }
 
     /// `is_caller` says whether this is the login with which the user acts.

@@ -103,6 +103,7 @@ impl Admin {
 
     async fn plan_deletion(&self, plan: &mut Plan, removed: Vec<Acl>) {
         plan.warnings.extend(self.stops(&[], &removed).await);
+        plan.warnings.extend(self.undone_revocations().await);
         plan.steps.push(Step::DeleteAcls(removed));
     }
 

@@ -67,7 +67,15 @@ impl QueueChange {
             // A new dead-letter topic must be in place before a TTL applies.
             configs::alter_group(admin, queue, &own).await?;
             for topic in topics.iter().filter(|_| !shared.is_empty()) {
-                admin.alter_configs(&Resource::Topic(topic.clone()), &shared).await?;
+                let altered = admin.alter_configs(&Resource::Topic(topic.clone()), &shared).await;
+                let is_first = own.is_empty() && topics.first() == Some(topic);
+                altered.map_err(|error| match is_first {
+                    true => error,
+                    false => error.about(format_args!("changed some settings, but not those of topic {topic}")),
+                })?;
+                if let Some(warning) = admin.undone_configs(topic, &shared).await {
+                    operator.note(&warning);
+                }
             }
             Ok(())
         })

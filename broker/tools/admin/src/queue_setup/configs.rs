@@ -133,8 +133,14 @@ pub(super) async fn confirm_losses(
             }
         }
     }
+    let found = admin.topics(Some(&Vec::from_iter(topics.iter().cloned()))).await.unwrap_or_default();
+    let is_partial = found.iter().flat_map(|topic| &topic.partitions).any(|partition| partition.leader.is_none());
     if effects.is_empty() {
+        if is_partial && is_direct {
+            operator.note("A partition is offline, and the change may filter out or expire its jobs.");
+        }
         return Ok(());
     }
+    effects.extend(is_partial.then(|| "an unknown number in offline partitions".to_owned()));
     operator.confirm(&format!("This change filters out or expires {}. Apply it?", effects.join(", and ")))
 }

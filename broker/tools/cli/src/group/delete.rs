@@ -42,6 +42,9 @@ impl Delete {
             let jobs = jobs.map_or("an unknown number of waiting jobs".to_owned(), |jobs| count(jobs, "waiting job"));
             warn(&format!("group {name} is a queue with {jobs}"));
         }
+        for group in &found {
+            admin.undone_offsets(&group.listing.name, group.topics()).await.iter().for_each(|warning| warn(warning));
+        }
         if self.dry_run {
             return args.finish(&found, || summaries(&found));
         }

@@ -52,11 +52,15 @@ pub struct Reset {
 
 impl Reset {
     pub(super) async fn run(&self, admin: &Admin, args: &ClientArgs) -> anyhow::Result<ExitCode> {
-        let plans = self.plan(admin).await?;
+        let mut plans = self.plan(admin).await?;
         if self.export {
             eprintln!("No offset has changed. Apply these with --from-file.");
             let rows: Vec<_> = plans.iter().flat_map(Row::planned_by).collect();
             return args.finish(&rows, || offsets_file::format(&rows, self.all_groups));
+        }
+        for plan in &mut plans {
+            admin.warn_of_reset(plan).await;
+            plan.warnings.iter().for_each(|warning| warn(warning));
         }
         for ResetPlan { group, members, .. } in plans.iter().filter(|plan| plan.members > 0) {
             let obstacle = format!("group {group} has {}; stop its consumers first", count(members, "active member"));

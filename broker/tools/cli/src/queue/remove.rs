@@ -16,6 +16,7 @@ use crate::connect::ClientArgs;
 use crate::table::{count, escape};
 use goatq_admin::configs::Resource;
 use goatq_admin::groups::Group;
+use goatq_admin::queue_summaries::Counted;
 use goatq_admin::{Admin, AdminError, ErrorKind, queues};
 
 #[derive(Debug, Args)]
@@ -69,9 +70,10 @@ impl Delete {
         let read: BTreeSet<_> = group.iter().flat_map(Group::topics).chain(settings.topics).collect();
         let (deleted, mut kept) = self.divide_topics(admin, args, read, stored.contains_key(sqs::CREATED)).await?;
         kept.extend(settings.dead_letters.map(|letters| letters.topic));
-        let jobs = queues::describe(admin, Some(queue)).await?.iter().map(|row| row.depth).sum::<i64>();
+        let summary = if_found(admin.describe_queue(queue).await)?.map(|detail| detail.summary);
+        let (counted, depth) = summary.map_or((Counted::All, 0), |it| (it.counted, it.depth));
         let topics = if deleted.is_empty() { String::new() } else { format!(" and its topic {}", deleted.join(", ")) };
-        args.confirm(format!("Delete queue {queue} with {}{topics}?", count(jobs, "unfinished job")))?;
+        args.confirm(format!("Delete queue {queue} with {}{topics}?", counted.describe(depth, "unfinished job")))?;
         for topic in &deleted {
             if_found(admin.delete_topic(topic).await)?;
         }

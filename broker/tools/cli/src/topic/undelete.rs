@@ -15,8 +15,6 @@ use crate::table::{Table, count, list, optional};
 use goatq_admin::undelete::UNDELETE_WARNING;
 use goatq_admin::{Admin, AdminError, ErrorKind};
 
-const RETENTION_HINT: &str = "Topics stay recoverable for deleted.topic.retention.ms, which is 0 by default";
-
 #[derive(Debug, Args)]
 #[group(id = "selection")]
 struct Selection {
@@ -67,8 +65,11 @@ impl Selection {
             args.note(table(&topics));
             return Err(usage("several deleted topics have this name; choose one with --id"));
         }
-        let message = format!("no such topic is recoverable. {RETENTION_HINT}");
-        Ok(topics.pop().ok_or_else(|| AdminError::new(ErrorKind::NotFound, message))?)
+        if let Some(topic) = topics.pop() {
+            return Ok(topic);
+        }
+        let message = format!("no such topic is recoverable. {}", admin.undelete_hint().await);
+        Err(AdminError::new(ErrorKind::NotFound, message).into())
     }
 }
 
@@ -76,6 +77,10 @@ impl Undelete {
     pub(super) async fn run(&self, admin: &Admin, args: &ClientArgs) -> anyhow::Result<ExitCode> {
         if self.list || (self.selection.topic.is_none() && self.selection.id.is_none()) {
             let topics = self.selection.all(admin).await?;
+            if topics.is_empty() {
+                let hint = admin.undelete_hint().await;
+                return args.finish(&topics, || table(&topics).or(&format!("No recoverable topics. {hint}.")));
+            }
             return args.finish(&topics, || table(&topics));
         }
         let topic = self.selection.one(admin, args).await?;
@@ -122,11 +127,11 @@ fn state(topic: &DeletedTopic) -> String {
     }
 }
 
-fn table(topics: &[DeletedTopic]) -> String {
+fn table(topics: &[DeletedTopic]) -> Table {
     let time = |ms: i64| optional(Timestamp::from_second(ms / 1000).ok());
     let mut table = Table::new(&["TOPIC", "ID", "PARTITIONS", "DELETED", "EXPIRES", "STATE"]);
     for it in topics {
         table.row(&[&it.name, &it.id, &it.partitions, &time(it.deleted_ms), &time(it.expires_ms), &state(it)]);
     }
-    table.or(&format!("No recoverable topics. {RETENTION_HINT}."))
+    table
 }
