@@ -92,7 +92,10 @@ def test_a_queue_needs_an_owner_whose_rights_last(cluster: Cluster, with_groups:
     cluster.goatq("queue", "send", "payments-owned", "job")
     deny = ["--deny-principal", "Group:interns", "--operation", "write", "--topic", "dlq.payments-owned"]
     cluster.goatq("acl", "create", *deny)
-    until("the DENY binds the owner", lambda: "User:both, who set" in str(cluster.goatq("queue", "describe", "payments-owned")))
+    until(
+        "the DENY binds the owner",
+        lambda: "User:both, who set" in str(cluster.goatq("queue", "describe", "payments-owned")),
+    )
 
 
 def test_a_delegation_token_keeps_groups_for_deny_only(
@@ -102,7 +105,9 @@ def test_a_delegation_token_keeps_groups_for_deny_only(
         lines = with_groups(user, *groups).file.read_text().splitlines()
         creator = dict(line.split("=", 1) for line in lines) | {"bootstrap.servers": cluster.bootstrap}
         token_id, hmac = java(creator, "create-token", "").split()
-        holder = Login(cluster, {}, write_properties(folder / "holder", scram_file(token_id, hmac, "tokenauth=true")), "")
+        holder = Login(
+            cluster, {}, write_properties(folder / "holder", scram_file(token_id, hmac, "tokenauth=true")), ""
+        )
         return holder.goatq("acl", "check", "--operation", "write", "--topic", "payments-ledger", "--wait=20s").stdout
 
     assert "is allowed" in decision("both")

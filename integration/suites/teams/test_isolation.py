@@ -1,6 +1,7 @@
 """Each team does its work with stock clients, and is denied the other's resources on every interface."""
 
 import json
+from typing import Any
 
 import pytest
 from confluent_kafka import Consumer, KafkaException, Producer
@@ -59,7 +60,7 @@ def test_kafka(members: dict[str, Login], team: str, other: str) -> None:
     admin = AdminClient(login.librdkafka)
     # The guide lets shop read payments-paid.
     assert all(team in name for name in set(admin.list_topics(timeout=TIMEOUT_S).topics) - {"payments-paid"})
-    for futures, error in [
+    attempts: list[tuple[dict[Any, Any], str]] = [
         (admin.create_topics([NewTopic(f"{other}-new")]), "TOPIC_AUTHORIZATION_FAILED"),
         (admin.delete_topics([f"{other}-private"]), "TOPIC_AUTHORIZATION_FAILED"),
         (admin.create_partitions([NewPartitions(f"{other}-private", 4)]), "TOPIC_AUTHORIZATION_FAILED"),
@@ -67,7 +68,8 @@ def test_kafka(members: dict[str, Login], team: str, other: str) -> None:
         (admin.delete_consumer_groups([f"{other}-app"]), "GROUP_AUTHORIZATION_FAILED"),
         (admin.create_topics([NewTopic(f"{team}-wide", 60)]), "POLICY_VIOLATION"),
         (admin.create_topics([NewTopic(f"{team}-lonely", 1, 1)]), "POLICY_VIOLATION"),
-    ]:
+    ]
+    for futures, error in attempts:
         with pytest.raises(KafkaException, match=error):
             next(iter(futures.values())).result()
 

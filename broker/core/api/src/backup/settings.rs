@@ -164,7 +164,7 @@ pub(super) async fn import(
     if !settings.guardrails.is_empty() {
         match cx.node.submit(ChangeGuardrails { set: settings.guardrails.clone(), delete: Vec::new() }).await? {
             Ok(()) => settings.guardrails.iter().for_each(|rule| {
-                cx.log_change("created", &guardrail_name(&rule.prefix), guardrail_bounds(&rule.bounds));
+                cx.log_change("created", guardrail_name(&rule.prefix), guardrail_bounds(&rule.bounds));
             }),
             Err(error) => warnings.push(format!("guardrails: not restored: {error}")),
         }
