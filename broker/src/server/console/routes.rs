@@ -91,7 +91,10 @@ pub(super) async fn dispatch(method: &str, route: &str, call: &Call) -> Result<R
         ("POST", "queue/redrive") => queues::redrive(call).await,
         ("GET", "mirrors") => json(admin.mirrors().await),
         ("GET", "topic/mirror") => json(Ok(admin.mirrored_topic_notes(name()?).await)),
-        ("GET", "group/mirror") => json(Ok(admin.undone_offsets(name()?, admin.group(name()?).await?.topics()).await)),
+        ("GET", "group/mirror") => {
+            let group = (name()?, admin.group(name()?).await?.topics());
+            json(Ok(admin.undone_offsets(&[group]).await.concat()))
+        }
         ("GET", "reassignments") => json(admin.move_progress().await),
         ("POST" | "DELETE", "reassignments") => changes::reassign(call, method == "DELETE").await,
         _ => dispatch_security(method, route, call).await,
@@ -145,7 +148,7 @@ async fn reset_offsets(call: &Call) -> Result<Response> {
         _ => return Err(invalid("give either a position, with any topics, or offsets")),
     };
     if dry_run {
-        call.admin.warn_of_reset(&mut plan).await;
+        call.admin.warn_of_resets(std::slice::from_mut(&mut plan)).await;
     } else {
         call.admin.apply_reset(&plan).await?;
     }

@@ -209,7 +209,8 @@ pub(crate) fn check(code: i16, message: Option<&str>) -> Result<()> {
 /// Returns the first error of a change of several items, with the number of those that it has changed.
 pub(crate) fn check_all(results: impl IntoIterator<Item = Result<()>>, verb: &str, noun: &str) -> Result<()> {
     let results = Vec::from_iter(results);
-    let (done, all) = (results.iter().flatten().count(), crate::count(results.len(), noun));
+    let done = results.iter().flatten().count();
+    let all = crate::count(results.len(), noun);
     let first: Result<()> = results.into_iter().collect();
     first.map_err(
         |error| if done == 0 { error } else { error.about(format_args!("{verb} {done} of {all}, but not all")) },

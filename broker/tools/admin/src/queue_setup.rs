@@ -51,7 +51,8 @@ pub async fn purge(admin: &Admin, operator: &dyn Operator, queue: &str) -> anyho
     operator.confirm(&format!(
         "Queue {queue} has {waiting} now. Discard all, also those that arrive until then, without dead letters?"
     ))?;
-    let (mut results, is_uncounted) = (Vec::new(), Cell::new(false));
+    let mut results = Vec::new();
+    let is_uncounted = Cell::new(false);
     for topic in &topics {
         results.extend(admin.purge_queue(queue, topic, &is_uncounted).await.unwrap_or_else(|error| vec![Err(error)]));
     }

@@ -36,7 +36,7 @@ pub struct ResetPlan {
     pub members: usize,
     /// Sorted by topic and partition.
     pub changes: Vec<OffsetChange>,
-    /// Empty until [`Admin::warn_of_reset`].
+    /// Empty until [`Admin::warn_of_resets`].
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
@@ -71,6 +71,22 @@ pub(crate) fn commit_request(group: &str, changes: &[OffsetChange]) -> OffsetCom
 }
 
 impl ResetPlan {
+    fn warn_of_jobs(&mut self) {
+        if self.group_type != GroupType::Share {
+            return;
+        }
+        let group = &self.group;
+        let shifts = self.changes.iter().filter_map(|change| Some(change.to - change.from?));
+        let skipped: i64 = shifts.clone().filter(|by| *by > 0).sum();
+        if skipped > 0 {
+            let jobs = count(skipped, "waiting job");
+            self.warnings.push(format!("Group {group} drops up to {jobs}, without dead letters."));
+        }
+        if shifts.min().is_some_and(|by| by < 0) {
+            self.warnings.push(format!("Group {group} runs its finished jobs from the new offsets on again."));
+        }
+    }
+
     fn share_request(&self) -> AlterShareGroupOffsetsRequest {
         let partition =
             |change: &OffsetChange| AlterSharePartition { partition_index: change.partition, start_offset: change.to };
@@ -159,21 +175,13 @@ impl Admin {
     }
 
     /// Adds the jobs that a share group drops or repeats, and the mirrors that would undo the reset.
-    pub async fn warn_of_reset(&self, plan: &mut ResetPlan) {
-        let group = &plan.group;
-        if plan.group_type == GroupType::Share {
-            let shifts = plan.changes.iter().filter_map(|change| Some(change.to - change.from?));
-            let skipped: i64 = shifts.clone().filter(|by| *by > 0).sum();
-            if skipped > 0 {
-                let jobs = count(skipped, "waiting job");
-                plan.warnings.push(format!("Group {group} drops up to {jobs}, without dead letters."));
-            }
-            if shifts.min().is_some_and(|by| by < 0) {
-                plan.warnings.push(format!("Group {group} runs its finished jobs from the new offsets on again."));
-            }
+    pub async fn warn_of_resets(&self, plans: &mut [ResetPlan]) {
+        let topics = |plan: &ResetPlan| BTreeSet::from_iter(plan.changes.iter().map(|change| change.topic.clone()));
+        let undone = self.undone_offsets(&Vec::from_iter(plans.iter().map(|plan| (&*plan.group, topics(plan))))).await;
+        for (plan, undone) in plans.iter_mut().zip(undone) {
+            plan.warn_of_jobs();
+            plan.warnings.extend(undone);
         }
-        let topics = BTreeSet::from_iter(plan.changes.iter().map(|change| change.topic.clone()));
-        plan.warnings.extend(self.undone_offsets(group, topics).await);
     }
 
     pub fn apply_reset<'a>(&'a self, plan: &'a ResetPlan) -> LocalBoxFuture<'a, Result<()>> {

@@ -11,7 +11,7 @@ use std::process::ExitCode;
 use clap::{Args, Subcommand};
 use serde_json::json;
 
-use super::connect::ClientArgs;
+use super::connect::{ClientArgs, warn};
 use super::names::Names;
 use super::table::{Table, escape, list, optional};
 use super::{exit, parse};
@@ -140,6 +140,7 @@ pub(crate) async fn run(admin: &Admin, args: &ClientArgs, command: &GroupCommand
         GroupCommand::ResetOffsets(command) => command.run(admin, args).await,
         GroupCommand::DeleteOffsets { group, topic } => {
             admin.group(group).await?;
+            admin.undone_offsets(&[(group, [topic.clone()].into())]).await.concat().iter().for_each(|it| warn(it));
             args.confirm(format!("Delete the offsets of group {group} in topic {topic}?"))?;
             admin.delete_offsets(group, topic).await?;
             let text = || escape(&format!("Deleted the offsets of group {group} in topic {topic}."));

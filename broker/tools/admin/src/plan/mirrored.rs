@@ -2,7 +2,7 @@
 //!
 //! Users, quotas and group configs are not among them: once they are changed here, they stop following the source.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use goatq_config::table::is_site_key;
 use goatq_protocol::ErrorCode;
@@ -98,15 +98,14 @@ impl Admin {
         ))
     }
 
-    /// Warns that a reset or a deletion of a group's offsets in these topics will not last.
-    pub async fn undone_offsets(&self, group: &str, topics: impl IntoIterator<Item = String>) -> Vec<String> {
-        let topics = Vec::from_iter(topics);
-        if topics.is_empty() {
-            return Vec::new();
-        }
-        let warning = |(topic, copying): (String, Copying)| {
-            let Copying::Yes(mirror) = copying else { return None };
-            let condition = match &mirror {
+    /// Warns that a reset or a deletion of offsets will not last. Takes groups with their topics, and returns the
+    /// warnings of each.
+    pub async fn undone_offsets(&self, groups: &[(&str, BTreeSet<String>)]) -> Vec<Vec<String>> {
+        let topics = BTreeSet::from_iter(groups.iter().flat_map(|(_, topics)| topics.iter().cloned()));
+        let copying = if topics.is_empty() { BTreeMap::new() } else { self.copying(&Vec::from_iter(topics)).await };
+        let warning = |group: &str, topic: &String| {
+            let Copying::Yes(mirror) = copying.get(topic)? else { return None };
+            let condition = match mirror {
                 Some(it) if Pattern::stored(&it.groups).is_some_and(|groups| !groups.matches(group)) => return None,
                 Some(_) => "If the source has",
                 None => "If it also copies",
@@ -117,7 +116,7 @@ impl Admin {
                 actor(mirror.as_ref())
             ))
         };
-        self.copying(&topics).await.into_iter().filter_map(warning).collect()
+        groups.iter().map(|(group, topics)| topics.iter().filter_map(|it| warning(group, it)).collect()).collect()
     }
 
     /// Warns that deleted ACLs and memberships may return.

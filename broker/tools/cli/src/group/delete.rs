@@ -42,9 +42,8 @@ impl Delete {
             let jobs = jobs.map_or("an unknown number of waiting jobs".to_owned(), |jobs| count(jobs, "waiting job"));
             warn(&format!("group {name} is a queue with {jobs}"));
         }
-        for group in &found {
-            admin.undone_offsets(&group.listing.name, group.topics()).await.iter().for_each(|warning| warn(warning));
-        }
+        let groups = Vec::from_iter(found.iter().map(|group| (&*group.listing.name, group.topics())));
+        admin.undone_offsets(&groups).await.concat().iter().for_each(|warning| warn(warning));
         if self.dry_run {
             return args.finish(&found, || summaries(&found));
         }

@@ -58,10 +58,8 @@ impl Reset {
             let rows: Vec<_> = plans.iter().flat_map(Row::planned_by).collect();
             return args.finish(&rows, || offsets_file::format(&rows, self.all_groups));
         }
-        for plan in &mut plans {
-            admin.warn_of_reset(plan).await;
-            plan.warnings.iter().for_each(|warning| warn(warning));
-        }
+        admin.warn_of_resets(&mut plans).await;
+        plans.iter().flat_map(|plan| &plan.warnings).for_each(|warning| warn(warning));
         for ResetPlan { group, members, .. } in plans.iter().filter(|plan| plan.members > 0) {
             let obstacle = format!("group {group} has {}; stop its consumers first", count(members, "active member"));
             ensure!(self.dry_run, obstacle);
