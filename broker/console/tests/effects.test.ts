@@ -126,6 +126,8 @@ test("a change that a mirror would undo says so, also to a team", async () => {
   const acl = allow("guest", "all", "*");
   await node.call("POST", "acls", [acl]);
   await eventually(() => node.call("GET", "group?name=readers"));
+  const queue = await node.callAs("admin", "POST", "queues", { name: "copy" });
+  assert.match(queue.body, /cannot become a queue's topic here/);
   const edit = (user: string, topic: string, key = "retention.ms", value = "30d") =>
     warnings(user, "PATCH", `configs?topic=${topic}&dry_run=true`, { [key]: value });
   assert.match(await edit("admin", "copy"), /Mirror old copies topic copy, and restores the source's retention.ms/);
@@ -199,4 +201,53 @@ test("a command whose response is lost says that the change may have been made",
   lost = "00140005";
   assert.match(await run("topic", "delete", "work"), /The change may have been made/);
   await lossy.end("KILL");
+});
+
+test("a dialog that is closed during its plan changes nothing, and a changed undelete period is shown again", async () => {
+  await node.call("POST", "topics", { name: "kept" });
+  const openDeletion = async () => {
+    await tab.go("topic?name=kept");
+    await tab.press("Delete");
+    await tab.see("You can undelete it for 1 day");
+    await tab.page.locator("dialog input").fill("kept");
+  };
+  await openDeletion();
+  const closed = Promise.withResolvers<undefined>();
+  await tab.page.route(/dry_run=true/, (route) => closed.promise.then(() => route.continue()), { times: 1 });
+  await tab.press("Delete");
+  await tab.press("Close");
+  closed.resolve(undefined);
+  await tab.see("Nothing was changed");
+
+  await openDeletion();
+  await command(node, "cluster", "config", "set", "deleted.topic.retention.ms=2d");
+  await tab.press("Delete");
+  await tab.see("You can undelete it for 2 days");
+  await tab.press("Cancel");
+  assert.equal((await node.call("GET", "topic?name=kept")).name, "kept");
+});
+
+test("a new password does not revive a deleted user", async () => {
+  const response = await node.callAs("admin", "PUT", "user?name=gone", { password: PASSWORD, is_new: false });
+  assert.equal(response.status, 404);
+});
+
+test("a queue's form warns of its topic's retention first, and a script is not asked", async () => {
+  await tab.go("queue?name=jobs");
+  await tab.press("Change settings");
+  await tab.fill({ "Other configs": "queue.topics=jobs\nretention.ms=3" });
+  await tab.press("Save");
+  await tab.see(/retention\.ms=3 means 3 milliseconds.*Topic jobs loses what is older/);
+  await tab.fill({ "Other configs": "queue.topics=jobs\nretention.ms=30d" });
+  assert.deepEqual(await tab.page.locator("dialog button.primary").allTextContents(), ["Save"]);
+  await tab.press("Cancel");
+  const created = await node.call("POST", "queues", { name: "brief", configs: { "retention.ms": "3" } });
+  assert.match(created.notes.join(), /means 3 milliseconds/);
+  assert.match((await attempt(node, "queue", "alter", "brief", "-c", "retention.ms=4")).errors, /means 4 milli/);
+});
+
+test("a broker's own setting says what it does", async () => {
+  const edit = (key: string) => warnings("admin", "PATCH", "configs?broker=1&dry_run=true", { [key]: "2s" });
+  assert.match(await edit("log.retention.ms"), /Broker 1 ignores a log\.retention\.ms/);
+  assert.match(await edit("deleted.topic.retention.ms"), /The longest deleted\.topic\.retention\.ms/);
 });

@@ -44,11 +44,14 @@ def first_event(login: Login, group: str, topic: str) -> str:
 def test_kafka(members: dict[str, Login], team: str, other: str) -> None:
     login = members[team]
     assert first_event(login, f"{team}-app", f"{team}-private") == "ok"
+    assert first_event(login, f"connect-{team}-sink", f"{team}-private") == "ok"
+    assert first_event(login, f"connect-{other}-sink", f"{team}-private") == "GROUP_AUTHORIZATION_FAILED"
     assert first_event(login, f"{team}-pattern", "^.*-private") == "ok"
     assert first_event(login, f"{team}-app", f"{other}-private") == "TOPIC_AUTHORIZATION_FAILED"
     assert first_event(login, f"{other}-app", f"{team}-private") == "GROUP_AUTHORIZATION_FAILED"
     assert send(Producer(login.librdkafka), f"{other}-private") == "TOPIC_AUTHORIZATION_FAILED"
 
+    Producer(login.librdkafka | {"transactional.id": f"connect-cluster-{team}-workers"}).init_transactions(TIMEOUT_S)
     transactional = Producer(login.librdkafka | {"transactional.id": f"{team}-writer"})
     transactional.init_transactions(TIMEOUT_S)
     transactional.begin_transaction()
@@ -145,7 +148,7 @@ def test_sqs(cluster: Cluster, members: dict[str, Login], team: str, other: str)
 def test_a_team_sees_its_own_side(members: dict[str, Login]) -> None:
     ada, bob = members["payments"], members["shop"]
     own = ada.result("whoami")
-    assert (own["roles"], len(own["acls"]), own["quotas"]) == (["payments"], 5, [])
+    assert (own["roles"], len(own["acls"]), own["quotas"]) == (["payments"], 7, [])
     assert [rule["prefix"] for rule in own["guardrails"]] == ["payments-"]
     assert "shop" not in json.dumps(own)
     own = bob.result("whoami")

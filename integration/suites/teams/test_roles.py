@@ -72,7 +72,7 @@ def test_kafkas_api_manages_the_acls_of_roles_and_sees_no_membership(cluster: Cl
         return AclBindingFilter(*anything, principal, None, AclOperation.ANY, AclPermissionType.ANY)  # type: ignore[arg-type]
 
     client = AdminClient(admin.librdkafka)
-    assert len(client.describe_acls(of("Role:payments")).result()) == 5
+    assert len(client.describe_acls(of("Role:payments")).result()) == 7
     assert client.describe_acls(of("User:ada")).result() == []
     assert [deleted.result() for deleted in client.delete_acls([of("User:ada")]).values()] == [[]]
     assert "User:ada" in members_of(cluster, "payments")
@@ -91,3 +91,27 @@ def test_principals_that_match_no_client_are_named(admin: Login) -> None:
         assert principal in admin.goatq("cluster", "doctor").stdout
         admin.result("acl", "delete", "--principal", principal)
     assert admin.goatq("acl", "create", "--allow-principal", "Group:any", *flags, "--dry-run").stderr == ""
+
+
+def test_a_deny_that_stops_dead_letters_says_so_and_names_no_stranger(
+    cluster: Cluster, admin: Login, members: dict[str, Login]
+) -> None:
+    ada = members["payments"]
+    ada.result("queue", "create", "payments-held-1")
+    deny = ["acl", "create", "--deny-principal", "Role:shop", "--operation", "read", "--resource-pattern-type=prefixed"]
+    warning = admin.goatq(*deny, "--topic", "payments-held-").stderr
+    assert "Queue payments-held-1 stops writing dead letters: User:bob" in warning
+    assert "DENY for Role:shop, so deny it Read on dlq.payments-held-1 too" in warning
+
+    created = ada.goatq("queue", "create", "payments-held-2")
+    assert "Failed jobs will stay" in created.stdout and "Ask an administrator" in created.stdout
+    assert "bob" not in created.stdout + ada.goatq("queue", "list").stdout
+    cluster.goatq(*deny, "--topic", "dlq.payments-held-")
+    until("the letters may go", lambda: "lacks" not in ada.goatq("queue", "describe", "payments-held-2").stdout)
+
+
+def test_a_refused_queue_names_the_topic_that_it_leaves(cluster: Cluster, members: dict[str, Login]) -> None:
+    cluster.goatq("guardrail", "set", "payments-tight", "--max-total-partitions", "3")
+    refusal = members["payments"].goatq("queue", "create", "payments-tight", "--partitions", "3").stderr
+    assert "created topic payments-tight but not its queue" in refusal and "POLICY_VIOLATION" in refusal
+    cluster.goatq("guardrail", "delete", "payments-tight")

@@ -195,7 +195,7 @@ export function Form({ button, destructive, standalone, submit, children }: Form
       <div class="row end">
         {!standalone && (
           <button type="button" onClick={(event) => closeDialog(event.currentTarget)}>
-            Cancel
+            {state.busy ? "Close" : "Cancel"}
           </button>
         )}
         <button class={destructive ? "primary danger" : "primary"} aria-disabled={state.busy}>
@@ -218,6 +218,9 @@ export interface Planned {
 const planOf = ({ method, path, body }: Omit<Planned, "done">) =>
   call<Plan>(method, `${path}${path.includes("?") ? "&" : "?"}dry_run=true`, body);
 
+/** The figures in a warning that change while records arrive. */
+const GROWING = /\d+ (record|unfinished job)s?|[\d.]+ \w*B goes now/g;
+
 export const GrowingCounts = () => <p class="muted">The change also affects what arrives until you confirm.</p>;
 
 function PlanView({ plan: { changes, warnings } }: { plan: Plan }) {
@@ -229,7 +232,7 @@ function PlanView({ plan: { changes, warnings } }: { plan: Plan }) {
       {warnings.map((text) => (
         <Warning text={text} />
       ))}
-      {warnings.some((text) => /\d (record|unfinished job)|goes now/.test(text)) && <GrowingCounts />}
+      {warnings.some((text) => text.search(GROWING) >= 0) && <GrowingCounts />}
     </div>
   );
 }
@@ -246,6 +249,7 @@ interface PlannedProps extends Omit<FormProps, "submit" | "children"> {
 /** Asks the node for its plan first. A plan with warnings is applied only once the user has seen it. */
 export function PlannedForm({ button, destructive, request, known, alwaysAsks, children }: PlannedProps) {
   const [shown, setShown] = useState<Plan>();
+  const box = useRef<HTMLDivElement>(null);
   useLayoutEffect(() => {
     // The submission reports a failure.
     if (known) planOf(known).then(setShown, () => undefined);
@@ -253,9 +257,12 @@ export function PlannedForm({ button, destructive, request, known, alwaysAsks, c
   const submit = async (field: Fields) => {
     const planned = request(field);
     const plan = await planOf(planned);
+    if (!box.current?.closest("dialog")?.open) {
+      announce("Nothing was changed, because you closed the dialog.");
+      return null;
+    }
     if (plan.changes.length === 0) return "Nothing has changed, because it is so already.";
-    // Counts in the warnings change while records arrive.
-    const gist = (it?: Plan) => JSON.stringify([it?.changes, it?.warnings.map((text) => text.replace(/[\d.]+/g, ""))]);
+    const gist = (it?: Plan) => JSON.stringify([it?.changes, it?.warnings.map((text) => text.replace(GROWING, ""))]);
     if ((alwaysAsks || plan.warnings.length > 0 || (known && shown)) && gist(plan) !== gist(shown)) {
       setShown(plan);
       return null;
@@ -267,7 +274,7 @@ export function PlannedForm({ button, destructive, request, known, alwaysAsks, c
   const isAsking = !known && shown !== undefined;
   const isRisky = destructive || (isAsking && shown.warnings.length > 0);
   return (
-    <div onInput={() => known || setShown(undefined)}>
+    <div ref={box} onInput={() => known || setShown(undefined)}>
       <Form button={isAsking ? "Confirm" : button} destructive={isRisky} submit={submit}>
         {known && shown && <PlanView plan={shown} />}
         {children}

@@ -76,7 +76,9 @@ function ConfirmingForm(props: {
   };
   return (
     <Form button={asked ? "Confirm" : props.button} destructive={asked !== undefined} submit={submit}>
-      {props.children}
+      <div class="stack" onInput={() => setAsked(undefined)}>
+        {props.children}
+      </div>
       {asked && (
         <p role="alert" class="notice warn">
           {asked.question}

@@ -18,6 +18,7 @@ function UserActions({ name, credentials }: User) {
       password: field("password"),
       mechanisms: credentials.map(({ mechanism }) => mechanism),
       iterations: Math.max(...credentials.map(({ iterations }) => iterations)),
+      is_new: false,
     });
     return `Changed the password of ${name}.`;
   };

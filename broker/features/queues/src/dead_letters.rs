@@ -196,7 +196,7 @@ impl DeadLetters {
     }
 
     /// Checks that the ACLs let the group's dead letters go from `source` to its dead-letter topic, if it has one.
-    pub(crate) fn authorize(&self, image: &MetadataImage, group: &str, source: &str) -> Result<(), Denial> {
+    pub fn authorize(&self, image: &MetadataImage, group: &str, source: &str) -> Result<(), Denial> {
         self.authorize_by(&self.parts.owners, image, group, source)
     }
 

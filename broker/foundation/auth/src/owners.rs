@@ -3,6 +3,7 @@
 //! The user who set up the copying is its owner, and needs the rights that copying by hand would need. The current ACLs
 //! decide, so a revocation stops the copying. docs/reference/permissions.md has the rules.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -17,7 +18,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::audit::{Actor, AuditLog};
-use super::authorizer::{Authorizer, CLUSTER, PrincipalContext};
+use super::authorizer::{Authorizer, CLUSTER, PrincipalContext, Verdict};
 use super::groups::Groups;
 
 /// A user, with the connection that it used. The metadata stores it as JSON.
@@ -45,7 +46,7 @@ impl Owner {
     fn find(image: &MetadataImage, subject: &str, key: &str) -> Result<Option<Self>, Denial> {
         const UNREADABLE: &str = "its owner cannot be read. Set the dead-letter topic again, or for a mirror run \
                                   `goatq mirror create --replace`";
-        image.annotations().read(subject, key).map_err(|_| Denial(UNREADABLE.to_owned()))
+        image.annotations().read(subject, key).map_err(|_| Denial::Owner(UNREADABLE.to_owned()))
     }
 
     /// Names the annotations that hold no valid owner.
@@ -56,8 +57,13 @@ impl Owner {
 
 /// A missing right: one sentence for the cause, and one for the remedy.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct Denial(String);
+pub enum Denial {
+    #[error("{0}")]
+    Owner(String),
+    /// It names a user who may belong to another team.
+    #[error("{0}")]
+    Stranger(String),
+}
 
 /// The way that a group's dead letters take.
 #[derive(Debug, Clone, Copy)]
@@ -113,7 +119,7 @@ impl Owners {
         else {
             return Ok(());
         };
-        Err(Denial(format!(
+        Err(Denial::Owner(format!(
             "{}, who created the mirror, lacks {operation:?} on topic {topic}. Grant it, or run `goatq mirror create \
              --replace` as a user who has it",
             owner.principal
@@ -132,7 +138,7 @@ impl Owners {
         if self.owner_may(acls, &owner, AlterConfigs, (Group, group)) {
             return Ok(());
         }
-        Err(Denial(format!(
+        Err(Denial::Owner(format!(
             "{}, who created the mirror, lacks AlterConfigs on the group. Grant it, or run `goatq mirror create \
              --replace` as a user who has it",
             owner.principal
@@ -167,7 +173,7 @@ impl Owners {
     fn check_owner(&self, acls: &Authorizer, owner: &Owner, route: DeadLetterRoute<'_>) -> Result<(), Denial> {
         match route.rights().find(|(operation, topic)| !self.owner_may(acls, owner, *operation, (Topic, topic))) {
             None => Ok(()),
-            Some((operation, topic)) => Err(Denial(format!(
+            Some((operation, topic)) => Err(Denial::Owner(format!(
                 "{}, who set the dead-letter topic, lacks {operation:?} on topic {topic}. Grant it, or set the \
                  dead-letter topic again as a user who has it",
                 owner.principal
@@ -207,7 +213,7 @@ fn check_possible_owners(acls: &Authorizer, route: DeadLetterRoute<'_>) -> Resul
             acls.allows(user, AlterConfigs, Group, group) && !acls.allows_on_topic(user, operation, topic)
         };
         if let Some(user) = acls.find_user(&[(Group, group), (Topic, source), (Topic, target)], lacks) {
-            return Err(Denial(format!(
+            return Err(Denial::Stranger(format!(
                 "{user} may alter the group's configs, but lacks {operation:?} on topic {topic}. Grant it, or set the \
                  dead-letter topic again, which records who set it"
             )));
@@ -219,17 +225,23 @@ fn check_possible_owners(acls: &Authorizer, route: DeadLetterRoute<'_>) -> Resul
 /// A user who can make records fail, and can read their dead letters, can read the source that way.
 fn check_readers(acls: &Authorizer, route: DeadLetterRoute<'_>) -> Result<(), Denial> {
     let DeadLetterRoute { group, source, target, .. } = route;
+    let on_source = Cell::new(Verdict::NoAcl);
     let gains = |user: &PrincipalContext<'_>| {
         let controls = [(Read, Group, group), (AlterConfigs, Group, group), (AlterConfigs, Topic, source)];
-        acls.allows_on_topic(user, Read, target)
-            && !acls.allows_on_topic(user, Read, source)
-            && controls.into_iter().any(|(operation, kind, name)| acls.allows(user, operation, kind, name))
+        let gains = acls.allows(user, Read, Topic, target)
+            && !acls.allows(user, Read, Topic, source)
+            && controls.into_iter().any(|(operation, kind, name)| acls.allows(user, operation, kind, name));
+        if gains {
+            on_source.set(acls.explain(user, Read, Topic, source));
+        }
+        gains
     };
-    match acls.find_user(&[(Group, group), (Topic, source), (Topic, target)], gains) {
-        None => Ok(()),
-        Some(user) => Err(Denial(format!(
-            "{user} may join or configure the queue and read {target}, but lacks Read on topic {source}. Grant it, or \
-             revoke Read on {target}"
-        ))),
-    }
+    let Some(user) = acls.find_user(&[(Group, group), (Topic, source), (Topic, target)], gains) else { return Ok(()) };
+    let remedy = match on_source.into_inner() {
+        Verdict::Acl(deny) => format!("That is by a DENY for {}, so deny it Read on {target} too", deny.principal),
+        _ => format!("Grant it, or revoke Read on {target}"),
+    };
+    Err(Denial::Stranger(format!(
+        "{user} may join or configure the queue and read {target}, but lacks Read on topic {source}. {remedy}"
+    )))
 }

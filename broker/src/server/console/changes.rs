@@ -113,7 +113,7 @@ pub(super) async fn reassign(call: &Call, reverts: bool) -> Result<Response> {
 
 pub(super) async fn create_acls(call: &Call) -> Result<Response> {
     let (mut plan, _) = Plan::create_acls(call.body()?)?;
-    plan.warn_of_unmatched(&call.admin).await;
+    plan.warn_of_new_acls(&call.admin).await;
     apply(call, plan).await
 }
 

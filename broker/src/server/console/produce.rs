@@ -7,11 +7,11 @@ use axum::response::{IntoResponse, Response};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
-use goatq_admin::data_type::DataType;
 use goatq_admin::produce::{Header, NewRecord, RecordInput};
 use goatq_admin::resend::Resend;
 use goatq_admin::schemas::codec::{Encoder, Part};
 use goatq_admin::{Admin, AdminError, ErrorKind};
+use goatq_filter::data_type::DataType;
 use serde::{Deserialize, Deserializer};
 use serde_json::json;
 

@@ -23,23 +23,20 @@ struct Create {
     replication_factor: Option<i16>,
     #[serde(default)]
     configs: Changes,
-    #[serde(default)]
-    confirmed: bool,
+    confirmed: Option<bool>,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Alter {
     configs: Changes,
-    #[serde(default)]
-    confirmed: bool,
+    confirmed: Option<bool>,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Purge {
-    #[serde(default)]
-    confirmed: bool,
+    confirmed: Option<bool>,
 }
 
 #[derive(Default, Serialize)]
@@ -52,7 +49,9 @@ struct Outcome {
 }
 
 struct Browser {
-    is_confirmed: bool,
+    /// The console always sends it. A script that leaves it out gets warnings as notes.
+    confirmed: Option<bool>,
+    now_ms: i64,
     outcome: RefCell<Outcome>,
 }
 
@@ -61,8 +60,20 @@ impl Operator for Browser {
         self.outcome.borrow_mut().notes.push(text.to_owned());
     }
 
+    fn warn(&self, text: &str) -> anyhow::Result<()> {
+        if self.confirmed.is_some() {
+            return self.confirm(&format!("{text} Apply it?"));
+        }
+        self.note(text);
+        Ok(())
+    }
+
+    fn now_ms(&self) -> i64 {
+        self.now_ms
+    }
+
     fn confirm(&self, question: &str) -> anyhow::Result<()> {
-        if !self.is_confirmed {
+        if self.confirmed != Some(true) {
             self.outcome.borrow_mut().question = Some(question.to_owned());
             anyhow::bail!("not confirmed");
         }
@@ -71,8 +82,8 @@ impl Operator for Browser {
 }
 
 impl Browser {
-    fn new(is_confirmed: bool) -> Self {
-        Self { is_confirmed, outcome: RefCell::default() }
+    fn new(call: &Call, confirmed: Option<bool>) -> Self {
+        Self { confirmed, now_ms: call.user.node.clock.wall_ms(), outcome: RefCell::default() }
     }
 
     fn respond(&self, result: anyhow::Result<Option<i64>>) -> Result<Response> {
@@ -102,7 +113,7 @@ pub(super) async fn create(call: &Call) -> Result<Response> {
         if_not_exists: false,
         settings,
     };
-    let browser = Browser::new(confirmed);
+    let browser = Browser::new(call, confirmed);
     browser.respond(new.create(&call.admin, &browser).await.map(|_| None))
 }
 
@@ -110,12 +121,12 @@ pub(super) async fn alter(call: &Call) -> Result<Response> {
     let Alter { configs, confirmed } = call.body()?;
     let settings = values(configs)?;
     let change = QueueChange { queue: call.parameter("name")?.to_owned(), topic: None, settings };
-    let browser = Browser::new(confirmed);
+    let browser = Browser::new(call, confirmed);
     browser.respond(change.apply(&call.admin, &browser).await.map(|()| None))
 }
 
 pub(super) async fn purge(call: &Call) -> Result<Response> {
-    let browser = Browser::new(call.body::<Purge>()?.confirmed);
+    let browser = Browser::new(call, call.body::<Purge>()?.confirmed);
     browser.respond(queue_setup::purge(&call.admin, &browser, call.parameter("name")?).await.map(Some))
 }
 

@@ -6,9 +6,9 @@ use axum::response::Response;
 use bytes::Bytes;
 use goatq_admin::Admin;
 use goatq_admin::consume::{BatchSizes, ConsumedRecord, Cursor, FetchLimits, Sweep, Uncommitted};
-use goatq_admin::data_type::{DataType, DataTypes, Typed};
 use goatq_admin::offsets::Position;
 use goatq_admin::schemas::codec::{Decoded, Decoder, Part};
+use goatq_filter::data_type::{DataType, DataTypes, Typed};
 use goatq_filter::{Filter, Verdict};
 use serde::{Deserialize, Serialize};
 

@@ -41,9 +41,8 @@ struct NewPassword {
     password: String,
     mechanisms: Option<Vec<ScramMechanism>>,
     iterations: Option<i32>,
-    /// Whether to fail if the user exists.
-    #[serde(default)]
-    is_new: bool,
+    /// `true` refuses a user who exists, and `false` one who does not.
+    is_new: Option<bool>,
 }
 
 pub(super) async fn dispatch(method: &str, route: &str, call: &Call) -> Result<Response> {
@@ -164,7 +163,10 @@ async fn set_password(call: &Call) -> Result<Response> {
     }
     let mechanisms = mechanisms.as_deref().unwrap_or(&ScramMechanism::ALL);
     let name = call.parameter("name")?;
-    if is_new && call.admin.users().await?.iter().any(|user| user.name == name) {
+    if is_new == Some(false) {
+        call.admin.user(name).await?;
+    }
+    if is_new == Some(true) && call.admin.users().await?.iter().any(|user| user.name == name) {
         return Err(HttpError::new(ErrorKind::AlreadyExists, format!("user {name} already exists")));
     }
     json(call.admin.set_password(name, &password, mechanisms, iterations).await)

@@ -176,6 +176,7 @@ impl From<ErrorCode> for AdminError {
             | Code::UnacceptableCredential => (Invalid, "the request is invalid"),
             Code::PolicyViolation => (Invalid, "a policy, such as the topic's cleanup.policy, forbids this"),
             Code::LeaderNotAvailable | Code::NotLeaderOrFollower => (Failed, "no leader is available"),
+            Code::NotController => (Failed, "no active controller responds; most of the quorum may be down"),
             Code::NotEnoughReplicas => (Failed, "fewer replicas are in sync than min.insync.replicas"),
             Code::KafkaStorageError => {
                 (Failed, "the broker's disk is full or has failed, or its object store is unavailable")
@@ -195,6 +196,7 @@ pub(crate) fn check(code: i16, message: Option<&str>) -> Result<()> {
     let mut error = AdminError::from(code);
     let lacks_memory = message.is_some_and(|message| message.contains("memory.limits"));
     let has_remedy = matches!(error.kind, ErrorKind::Denied | ErrorKind::Conflict)
+        || code == ErrorCode::NotController
         || (code == ErrorCode::MessageTooLarge && !lacks_memory);
     if let Some(message) = message.filter(|message| !has_remedy && !message.is_empty() && *message != code.name()) {
         message.trim_end_matches('.').clone_into(&mut error.message);

@@ -72,7 +72,7 @@ impl Plan {
 }
 
 /// Returns `None` if the user may not know the figure, or if the cluster cannot tell it soon.
-async fn figure<T>(query: impl Future<Output = Result<T>>) -> Option<T> {
+pub(crate) async fn figure<T>(query: impl Future<Output = Result<T>>) -> Option<T> {
     tokio::time::timeout(FIGURE_TIMEOUT, Box::pin(query)).await.ok()?.ok()
 }
 

@@ -25,6 +25,12 @@ pub trait Operator {
     /// Tells them of something that they may not expect.
     fn note(&self, text: &str);
 
+    /// Shows a loss before it happens. Unlike [`Self::confirm`], it never stops a script.
+    fn warn(&self, text: &str) -> anyhow::Result<()>;
+
+    /// Returns the wall-clock time.
+    fn now_ms(&self) -> i64;
+
     /// Asks before a step that removes data. An error ends the operation before it has changed anything.
     fn confirm(&self, question: &str) -> anyhow::Result<()>;
 }

@@ -72,8 +72,8 @@ impl Resend<'_> {
         Ok(())
     }
 
-    /// The `added` headers come last, and replace those of the same names.
-    pub fn edit_headers(&mut self, removed: &[String], added: Vec<(String, Option<Bytes>)>) -> Result<()> {
+    /// The `added` headers take the places of those with the same names. The others come last.
+    pub fn edit_headers(&mut self, removed: &[String], mut added: Vec<(String, Option<Bytes>)>) -> Result<()> {
         let mut kept: BTreeSet<&str> = BTreeSet::new();
         kept.extend(self.original.headers.iter().map(|(name, _)| name.as_str()));
         if let Some(name) = removed.iter().find(|name| !kept.contains(name.as_str())) {
@@ -82,7 +82,13 @@ impl Resend<'_> {
         for name in removed.iter().chain(added.iter().map(|(name, _)| name)) {
             kept.remove(name.as_str());
         }
-        self.copy.headers.retain(|(name, _)| kept.contains(name.as_str()));
+        self.copy.headers.retain_mut(|header| match added.iter().position(|(name, _)| *name == header.0) {
+            Some(at) => {
+                *header = added.remove(at);
+                true
+            }
+            None => kept.contains(header.0.as_str()),
+        });
         self.copy.headers.extend(added);
         Ok(())
     }

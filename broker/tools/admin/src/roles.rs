@@ -85,6 +85,9 @@ impl Admin {
         if self.has_roles().await? {
             return Ok(());
         }
+        if !self.is_goatq().await? {
+            return Err(AdminError::new(ErrorKind::Conflict, "roles need a goatQ cluster"));
+        }
         let level = Gate::Roles.level();
         let message = format!("roles need a goatQ cluster at format level {level}: run `goatq cluster upgrade`");
         Err(AdminError::new(ErrorKind::Conflict, message))

@@ -211,7 +211,7 @@ pub(crate) async fn run(admin: &Admin, args: &ClientArgs, command: &AclCommand) 
         AclCommand::Create { selection, dry_run } => {
             let (mut plan, acls) =
                 Plan::create_acls(selection.combinations()?).map_err(|error| usage(error.message))?;
-            plan.warn_of_unmatched(admin).await;
+            plan.warn_of_new_acls(admin).await;
             if *dry_run {
                 return args.preview(&plan);
             }

@@ -33,8 +33,9 @@ use super::{exit, parse, profile, prompt};
 use goatq_admin::cluster::Broker;
 use goatq_admin::plan::Plan;
 use goatq_admin::queue_setup::Operator;
-use goatq_admin::shown::escape_overrides;
 use goatq_admin::{self as admin, Admin, AdminError, Connection, Connector, ErrorKind};
+use goatq_filter::shown::escape_overrides;
+use goatq_runtime::clock::{Clock, SystemClock};
 use target::Target;
 
 pub use arguments::with_flags_last;
@@ -391,6 +392,15 @@ impl ClientArgs {
 impl Operator for ClientArgs {
     fn note(&self, text: &str) {
         ClientArgs::note(self, escape(text));
+    }
+
+    fn warn(&self, text: &str) -> anyhow::Result<()> {
+        warn(text);
+        Ok(())
+    }
+
+    fn now_ms(&self) -> i64 {
+        SystemClock::new().wall_ms()
     }
 
     fn confirm(&self, question: &str) -> anyhow::Result<()> {

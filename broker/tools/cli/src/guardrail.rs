@@ -56,6 +56,7 @@ struct Bound<T>(Option<T>);
 
 #[derive(Debug, Clone, Copy, PartialEq, ValueEnum)]
 enum Permission {
+    #[value(alias = "none")]
     Allow,
     Deny,
 }

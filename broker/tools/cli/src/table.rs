@@ -4,8 +4,8 @@ use std::fmt::{self, Display};
 
 use goatq_admin::configs::ConfigEntry;
 pub use goatq_admin::count;
-pub(crate) use goatq_admin::shown::escape;
 pub(crate) use goatq_admin::size;
+pub(crate) use goatq_filter::shown::escape;
 use goatq_text::columns::{self, pad};
 use jiff::SignedDuration;
 

@@ -5,7 +5,10 @@
 //!
 //! [`operands`] adapts an expression to records, whose numbers are often text. [`paths`] knows what it asks of a schema,
 //! and which of its fields no record had.
+//!
+//! [`data_type`] and [`shown`] turn a record's bytes into what people see, which is what a filter matches.
 
+pub mod data_type;
 mod document;
 mod functions;
 mod operands;
@@ -13,14 +16,15 @@ mod pasted;
 mod paths;
 #[cfg(test)]
 mod reference_tests;
+pub mod shown;
 mod syntax;
 #[cfg(test)]
 mod tests;
 mod text;
 mod views;
 
+use data_type::{DataType, DataTypes, Typed};
 use goatq_admin::consume::ConsumedRecord;
-use goatq_admin::data_type::{DataType, DataTypes, Typed};
 use goatq_admin::schemas::codec::{Decoded, Decoder, Encoded, Part};
 use goatq_admin::{AdminError, ErrorKind, Result};
 use syntax::Expression;

@@ -5,8 +5,8 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use regex::bytes::{Regex, RegexBuilder};
 
 use super::invalid;
+use crate::shown::{from_hex, is_text};
 use goatq_admin::Result;
-use goatq_admin::shown::{from_hex, is_text};
 
 /// Fewer pairs of digits, such as `20 30`, are more likely to be meant as text than as the hex of text.
 const MIN_HEX_BYTES_IN_TEXT: usize = 4;

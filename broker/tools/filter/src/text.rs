@@ -8,9 +8,9 @@ use regex::bytes::Regex;
 use super::Candidate;
 use super::pasted::{SpelledBytes, json_pattern, text_pattern};
 use super::views::ChangedView;
+use crate::shown::{for_terminal, readable_json, starts_like_json, unescape};
 use goatq_admin::consume::ConsumedRecord;
 use goatq_admin::schemas::codec::{Encoded, Part};
-use goatq_admin::shown::{for_terminal, readable_json, starts_like_json, unescape};
 use goatq_admin::{ErrorKind, Result};
 
 /// An envelope often holds JSON in a JSON string, which escapes the escapes.

@@ -107,7 +107,7 @@ fn try_client(
     let address = once(UNUSED_ADDRESS).chain(named.copied()).find(passes)?;
     let mut client = user.principal.to_owned();
     if !names.is_empty() {
-        client += &format!(" in {}", names.join(" and "));
+        client += &format!(" with a token that could name {}", names.join(" and "));
     }
     if address != UNUSED_ADDRESS {
         client += &format!(" at {address}");

@@ -56,10 +56,13 @@ impl Plan {
         Ok((plan, acls))
     }
 
-    /// Warns of each principal of the new ACLs and memberships that no client can have.
-    pub async fn warn_of_unmatched(&mut self, admin: &Admin) {
+    /// Warns of what the new ACLs and memberships stop, and of each of their principals that no client can have.
+    pub async fn warn_of_new_acls(&mut self, admin: &Admin) {
         let created =
             self.steps.iter().flat_map(|step| if let Step::CreateAcls(acls) = step { &acls[..] } else { &[] });
+        if figure(admin.knows_roles()).await == Some(true) {
+            self.warnings.extend(admin.stops(&Vec::from_iter(created.clone().cloned()), &[]).await);
+        }
         let mut principals = BTreeSet::from_iter(created.clone().map(|acl| acl.principal.as_str()));
         for membership in created.filter(|acl| acl.resource_type == ResourceType::Role) {
             principals.remove(&*format!("{ROLE_PREFIX}{}", membership.resource_name));

@@ -4,9 +4,11 @@ use std::collections::BTreeMap;
 
 use futures_util::future::{LocalBoxFuture, join_all, select_ok};
 use goatq_config::table::topic_synonyms;
+use goatq_metadata::format::Gate;
 use goatq_text::typed;
 
 use super::{Plan, Step, figure, invalid, records, span};
+use crate::cluster::Broker;
 use crate::configs::{ConfigEntry, Resource, topic_default, value_of};
 use crate::offsets::Position;
 use crate::queue_setup::configs::Changes;
@@ -14,6 +16,7 @@ use crate::{Admin, Result, size};
 
 /// The topic configs that delete records. The broker's keys have the prefix `log.`.
 const DELETING: [&str; 3] = ["retention.ms", "retention.bytes", "cleanup.policy"];
+const UNDELETE_PERIOD: &str = "deleted.topic.retention.ms";
 /// A retention below this is more likely a number without its unit.
 const SHORT_RETENTION_MS: i64 = 1_000;
 
@@ -84,7 +87,7 @@ impl Admin {
             plan.warnings.extend(match &resource {
                 Resource::Topic(name) => self.topic_warnings(name, &changes, now_ms).await?,
                 Resource::Cluster => self.cluster_warnings(&changes).await,
-                Resource::Broker(_) => broker_warnings(&changes),
+                Resource::Broker(id) => self.broker_warnings(*id, &changes).await,
                 Resource::Group(_) => Vec::new(),
             });
             plan.steps.push(Step::Configure(resource, changes));
@@ -140,24 +143,39 @@ impl Admin {
 
     async fn cluster_warnings(&self, changes: &Changes) -> Vec<String> {
         let mut warnings = deletion_warnings(changes);
-        let brokers = self.cluster().await.map(|cluster| cluster.live_brokers()).unwrap_or_default();
-        let describe = async |id| Some((id, figure(self.configs(&Resource::Broker(id))).await?));
-        let all = Vec::from_iter(join_all(brokers.into_iter().map(describe)).await.into_iter().flatten());
-        for (id, entries) in &all {
+        let brokers = self.cluster().await.map(|cluster| cluster.brokers).unwrap_or_default();
+        let describe = async |broker: &Broker| {
+            if broker.fenced { None } else { figure(self.configs(&Resource::Broker(broker.id))).await }
+        };
+        let all = join_all(brokers.iter().map(describe)).await;
+        for (Broker { id, .. }, entries) in brokers.iter().zip(&all) {
+            let Some(entries) = entries else {
+                warnings.push(format!("Broker {id} does not respond. If it has a value of its own, it keeps that."));
+                continue;
+            };
             let own = entries.iter().filter(|entry| entry.source == "broker" && changes.contains_key(&entry.name));
             warnings.extend(own.map(|entry| format!("Broker {id} keeps its own {}.", entry.name)));
         }
-        let current = |key: &str| topic_default(&all.first()?.1, topic_synonyms(key));
-        let after =
-            Retention::new(|key| changes.get(&format!("log.{key}")).cloned().flatten().or_else(|| current(key)));
-        let Some((before, after)) = Retention::new(current).zip(after) else { return warnings };
-        let topics = "Every topic without a value of its own";
+        let current = all.into_iter().flatten().next().unwrap_or_default();
+        warnings.extend(default_losses("Every topic", &current, changes));
         warnings
-            .extend(lowered(before.ms, after.ms).map(|ms| format!("{topics} loses what is older than {}.", span(ms))));
-        warnings
-            .extend(lowered(before.bytes, after.bytes).map(|it| format!("{topics} keeps {} per partition.", size(it))));
-        if after.compacts && !before.compacts {
-            warnings.push(format!("{topics} loses all records but the latest of each key."));
+    }
+
+    async fn broker_warnings(&self, id: i32, changes: &Changes) -> Vec<String> {
+        let mut warnings = deletion_warnings(changes);
+        if changes.contains_key(UNDELETE_PERIOD) {
+            warnings.push(format!("The longest {UNDELETE_PERIOD} of any broker applies to all of them."));
+        }
+        let keys = Vec::from_iter(deleting_defaults(changes, true));
+        if keys.is_empty() {
+            return warnings;
+        }
+        if figure(self.format_levels()).await.is_some_and(|(level, _)| level >= Gate::DerivedDefaults.level()) {
+            let ignored = |key| format!("Broker {id} ignores a {key} that deletes earlier than the cluster's.");
+            warnings.extend(keys.iter().map(ignored));
+        } else {
+            let current = figure(self.configs(&Resource::Broker(id))).await.unwrap_or_default();
+            warnings.extend(default_losses(&format!("On broker {id}, every topic"), &current, changes));
         }
         warnings
     }
@@ -184,10 +202,21 @@ fn deletion_warnings(changes: &Changes) -> Vec<String> {
         .collect()
 }
 
-fn broker_warnings(changes: &Changes) -> Vec<String> {
-    let ignored =
-        |key| format!("From format level 6, a broker ignores a {key} that deletes earlier than the cluster's.");
-    deleting_defaults(changes, true).map(ignored).chain(deletion_warnings(changes)).collect()
+/// Says what `topics` lose by a change of a broker's `current` defaults.
+fn default_losses(topics: &str, current: &[ConfigEntry], changes: &Changes) -> Vec<String> {
+    let topics = format!("{topics} without a value of its own");
+    let current = |key: &str| topic_default(current, topic_synonyms(key));
+    let after = Retention::new(|key| changes.get(&format!("log.{key}")).cloned().flatten().or_else(|| current(key)));
+    let Some((before, after)) = Retention::new(current).zip(after) else {
+        return deleting_defaults(changes, true).map(|key| format!("{topics} can lose records by {key}.")).collect();
+    };
+    let mut warnings = Vec::new();
+    warnings.extend(lowered(before.ms, after.ms).map(|ms| format!("{topics} loses what is older than {}.", span(ms))));
+    warnings.extend(lowered(before.bytes, after.bytes).map(|it| format!("{topics} keeps {} per partition.", size(it))));
+    if after.compacts && !before.compacts {
+        warnings.push(format!("{topics} loses all records but the latest of each key."));
+    }
+    warnings
 }
 
 fn is_secret(key: &str) -> bool {

@@ -21,6 +21,11 @@ impl Plan {
         let after = admin.change_guardrails(&change, true).await?;
         let mut plan = Self::default();
         plan.warnings.extend(after.binds_nobody.then(|| NO_AUTHORIZER.to_owned()));
+        if prefix == "default" {
+            plan.warnings.push(
+                "this rule is for the topics that begin with `default`; for all others, pass --default".to_owned(),
+            );
+        }
         if let Some(rule) = after.find(prefix) {
             plan.warnings.extend(breaches(rule));
             if !rule.status.default_faults.is_empty() {
@@ -39,7 +44,7 @@ impl Plan {
             && let Some(wider) = wider(&before, prefix)
         {
             let name = rule_name(&wider.status.rule.prefix);
-            plan.warnings.push(format!("these topics no longer follow {name}, because the longest prefix decides"));
+            plan.warnings.push(format!("the rule inherits no bound from {name}, because the longest prefix decides"));
         }
         Ok(plan)
     }

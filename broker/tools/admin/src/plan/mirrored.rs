@@ -85,7 +85,7 @@ impl Admin {
         )]
     }
 
-    pub(crate) async fn undone_configs(&self, topic: &str, changes: &Changes) -> Option<String> {
+    pub(super) async fn undone_configs(&self, topic: &str, changes: &Changes) -> Option<String> {
         let keys = Vec::from_iter(changes.keys().map(String::as_str).filter(|key| !is_site_key(key)));
         if keys.is_empty() {
             return None;

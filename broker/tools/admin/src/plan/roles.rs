@@ -7,7 +7,7 @@ use goatq_metadata::image::GROUP_PREFIX;
 
 use super::{Plan, Step, figure, invalid, typed_principal};
 use crate::acls::Acl;
-use crate::queue_setup::configs::if_found;
+use crate::queue_setup::configs::{if_allowed, if_found};
 use crate::roles::{Role, role_name};
 use crate::{Admin, AdminError, ErrorKind, Result};
 
@@ -22,6 +22,12 @@ pub(super) fn typed_role(text: &str) -> Result<&str> {
 
 fn typed_members(typed: &[String]) -> Result<BTreeSet<String>> {
     let member = |text: &String| {
+        // The name in a certificate has commas too.
+        if text.contains(',') && !text.contains('=') && !text.split(',').next().is_some_and(|it| it.contains(':')) {
+            return Err(invalid(format!(
+                "{text:?} looks like several members; name each by itself, or write User:{text}"
+            )));
+        }
         let member = typed_principal(text)?;
         if member == WILDCARD_PRINCIPAL || !(member.starts_with("User:") || member.starts_with(GROUP_PREFIX)) {
             return Err(invalid(format!("{member} cannot be a member; write one User:NAME or one Group:NAME")));
@@ -95,9 +101,8 @@ impl Admin {
     /// Adds the step that creates ACLs and memberships at once, with its warnings.
     pub(super) async fn plan_creation(&self, plan: &mut Plan, added: Vec<Acl>) {
         if !added.is_empty() {
-            plan.warnings.extend(self.stops(&added, &[]).await);
             plan.steps.push(Step::CreateAcls(added));
-            plan.warn_of_unmatched(self).await;
+            plan.warn_of_new_acls(self).await;
         }
     }
 
@@ -108,7 +113,9 @@ impl Admin {
     }
 
     pub(super) async fn stops(&self, added: &[Acl], removed: &[Acl]) -> Vec<String> {
+        // Without the right, the change itself fails and says why.
+        let impact = async { Ok(if_allowed(self.impact(added, removed).await)?.unwrap_or_default()) };
         let unknown = || vec!["No broker has said whether this stops a queue or a mirror.".to_owned()];
-        figure(self.impact(added, removed)).await.unwrap_or_else(unknown)
+        figure(impact).await.unwrap_or_else(unknown)
     }
 }

@@ -15,6 +15,10 @@ use crate::{Admin, AdminError, ErrorKind, Result, count};
 
 /// Begins the names of the brokers' and the registry's own topics.
 const INTERNAL_PREFIX: &str = "_";
+/// Kafka Connect puts this before a sink's name for its group.
+const SINK_PREFIX: &str = "connect-";
+/// An exactly-once worker of Kafka Connect puts this before its group id for its transactional id.
+const WORKER_PREFIX: &str = "connect-cluster-";
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -34,7 +38,11 @@ fn check_prefix(prefix: &str, dead_letters: &str) -> Result<()> {
     if topic_name::check(&format!("{prefix}x")).is_err() || prefix.is_empty() {
         return Err(invalid(format!("{prefix:?} begins no topic name; write letters, digits, '.', '_' and '-'")));
     }
-    for (reserved, what) in [(dead_letters, "all dead-letter topics"), (INTERNAL_PREFIX, "the internal topics")] {
+    for (reserved, what) in [
+        (dead_letters, "all dead-letter topics"),
+        (INTERNAL_PREFIX, "the internal topics"),
+        (SINK_PREFIX, "the groups of every team's Connect sinks"),
+    ] {
         if overlap(prefix, reserved) {
             return Err(invalid(format!(
                 "the prefix {prefix} overlaps {reserved}, which begins {what}; choose another"
@@ -51,7 +59,9 @@ fn team_acls(role: &str, prefix: &str, dead_letters: &str) -> Vec<Acl> {
         (ResourceType::Topic, dead_letters),
         (ResourceType::Topic, SUBJECT_ACL_PREFIX),
         (ResourceType::Group, ""),
+        (ResourceType::Group, SINK_PREFIX),
         (ResourceType::TransactionalId, ""),
+        (ResourceType::TransactionalId, WORKER_PREFIX),
     ];
     let acl = |(resource_type, start)| Acl {
         principal: format!("{ROLE_PREFIX}{role}"),
@@ -70,7 +80,7 @@ fn owns_part_of(other: &Acl, new: &Acl) -> bool {
     (other.permission, other.operation, other.pattern_type) == (new.permission, new.operation, new.pattern_type)
         && other.resource_type == new.resource_type
         && overlap(&other.resource_name, &new.resource_name)
-        && ![DEFAULT_PREFIX, SUBJECT_ACL_PREFIX].contains(&&*other.resource_name)
+        && ![DEFAULT_PREFIX, SUBJECT_ACL_PREFIX, SINK_PREFIX, WORKER_PREFIX].contains(&&*other.resource_name)
 }
 
 impl Admin {
@@ -117,7 +127,7 @@ mod tests {
 
     #[test]
     fn a_prefix_may_not_reach_dead_letters_internal_topics_or_another_team() {
-        for refused in ["", "d", "dlq", "dlq.", "dlq.pay", "_", "_schemas", "pay*", "pay ", "/subjects/"] {
+        for refused in ["", "d", "dlq", "dlq.", "dlq.pay", "_", "_schemas", "connect-", "pay*", "pay ", "/subjects/"] {
             assert!(check_prefix(refused, "dlq.").is_err(), "{refused:?}");
         }
         for accepted in ["pay.", "dlq-", "data_"] {

@@ -73,9 +73,6 @@ impl QueueChange {
                     true => error,
                     false => error.about(format_args!("changed some settings, but not those of topic {topic}")),
                 })?;
-                if let Some(warning) = admin.undone_configs(topic, &shared).await {
-                    operator.note(&warning);
-                }
             }
             Ok(())
         })

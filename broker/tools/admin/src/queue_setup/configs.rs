@@ -10,6 +10,7 @@ use super::{OWN_TIMES, Operator, usage};
 use crate::backlog::Losses;
 use crate::configs::{Resource, value_of};
 use crate::count;
+use crate::plan::configs::short_retention;
 use crate::topics::NewTopic;
 use crate::{Admin, ErrorKind, queues};
 
@@ -44,7 +45,7 @@ pub fn if_found<T>(result: crate::Result<T>) -> crate::Result<Option<T>> {
     unless(ErrorKind::NotFound, result)
 }
 
-pub(super) fn if_allowed<T>(result: crate::Result<T>) -> crate::Result<Option<T>> {
+pub(crate) fn if_allowed<T>(result: crate::Result<T>) -> crate::Result<Option<T>> {
     unless(ErrorKind::Denied, result)
 }
 
@@ -101,13 +102,36 @@ pub(super) async fn create_or_alter(admin: &Admin, mut topic: NewTopic, changes:
     set_up.await.with_context(|| format!("cannot set up topic {}", topic.name))
 }
 
-/// Asks before changes that would remove waiting records from this queue, or from another one on its topics.
+/// Asks before changes that would remove waiting records from this queue, or from another one on its topics. Warns of
+/// the changes to its topics as `goatq topic alter` does.
 pub(super) async fn confirm_losses(
     admin: &Admin,
     operator: &dyn Operator,
     (queue, topics): (&str, &BTreeSet<String>),
     (own, shared): (&Changes, &Changes),
 ) -> anyhow::Result<()> {
+    let mut warnings = Vec::new();
+    for topic in topics {
+        match admin.plan_configs(Resource::Topic(topic.clone()), shared.clone(), operator.now_ms()).await {
+            Ok(plan) => warnings.extend(plan.warnings),
+            // The topic is new, or the change itself will fail.
+            Err(_) => warnings.extend(shared.iter().filter_map(|(key, it)| short_retention(key, it.as_deref()?))),
+        }
+    }
+    match lost_jobs(admin, operator, (queue, topics), (own, shared)).await? {
+        Some(question) => operator.confirm(&[warnings, vec![question]].concat().join(" ")),
+        None if warnings.is_empty() => Ok(()),
+        None => operator.warn(&warnings.join(" ")),
+    }
+}
+
+/// Returns the question to ask if jobs would go.
+async fn lost_jobs(
+    admin: &Admin,
+    operator: &dyn Operator,
+    (queue, topics): (&str, &BTreeSet<String>),
+    (own, shared): (&Changes, &Changes),
+) -> anyhow::Result<Option<String>> {
     let is_removing = |(key, value): (&String, &Option<String>)| {
         REMOVING_KEYS.contains(&key.as_str()) && value.as_ref().is_some_and(|it| !it.is_empty())
     };
@@ -115,7 +139,7 @@ pub(super) async fn confirm_losses(
     let moves_expiry = |key: &String| OWN_TIMES.iter().any(|(own, shared)| key == own || key == shared);
     let matters = |changes: &Changes| changes.iter().any(|change| is_removing(change) || moves_expiry(change.0));
     if !matters(own) && !matters(shared) {
-        return Ok(());
+        return Ok(None);
     }
     let is_direct = own.iter().chain(shared).any(is_removing);
     let mut partitions = queues::describe(admin, (!matters(shared)).then_some(queue)).await?;
@@ -139,8 +163,8 @@ pub(super) async fn confirm_losses(
         if is_partial && is_direct {
             operator.note("A partition is offline, and the change may filter out or expire its jobs.");
         }
-        return Ok(());
+        return Ok(None);
     }
     effects.extend(is_partial.then(|| "an unknown number in offline partitions".to_owned()));
-    operator.confirm(&format!("This change filters out or expires {}. Apply it?", effects.join(", and ")))
+    Ok(Some(format!("This change filters out or expires {}. Apply it?", effects.join(", and "))))
 }

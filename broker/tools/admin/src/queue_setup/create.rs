@@ -15,9 +15,10 @@ use super::configs::{self, Changes, QUEUE_ENABLE, dead_letter_topic, set};
 use crate::configs::Resource;
 use crate::groups::{Group, GroupType};
 use crate::offsets::Position;
+use crate::plan::figure;
 use crate::reset::{ResetPlan, TopicSelection};
 use crate::topics::NewTopic;
-use crate::{Admin, AdminError, ErrorKind, count};
+use crate::{Admin, AdminError, ErrorKind, count, queues};
 
 pub(crate) const DEFAULT_PREFIX: &str = "dlq.";
 const OFFSET_RESET: &str = "share.auto.offset.reset";
@@ -76,6 +77,14 @@ impl NewQueue {
             if (is_unregistered || !settings.topics.is_empty()) && !has_lost_topic {
                 return self.report_existing(&settings);
             }
+            if topic_configs.is_some()
+                && !is_enabled
+                && let Some(note) = admin.mirrored_topic_notes(topic).await.pop()
+            {
+                let message =
+                    format!("topic {topic} cannot become a queue's topic here. {}", note.trim_end_matches('.'));
+                return Err(AdminError::new(ErrorKind::Conflict, message).into());
+            }
             let mut changes =
                 if has_lost_topic { Changes::new() } else { self.defaults(admin, &stored, registers).await? };
             // The topic of a deleted FIFO queue has outlived its group's configs.
@@ -107,13 +116,17 @@ impl NewQueue {
                 let factor = existing.replication_factor();
                 operator.note(&format!("Topic {topic} exists, and keeps its {count} and replication factor {factor}."));
             }
-            configs::prepare_dead_letters(admin, &own, replication_factor).await?;
-            if !has_lost_topic && (!registers || !created && self.from != Position::Start) {
-                self.set_position(admin, group.as_ref(), &mut own).await?;
-            }
-            configs::alter_group(admin, queue, &own).await?;
+            let register = async {
+                configs::prepare_dead_letters(admin, &own, replication_factor).await?;
+                if !has_lost_topic && (!registers || !created && self.from != Position::Start) {
+                    self.set_position(admin, group.as_ref(), &mut own).await?;
+                }
+                anyhow::Ok(configs::alter_group(admin, queue, &own).await?)
+            };
+            register.await.map_err(|error| if created { leaving_topic(error, topic) } else { error })?;
             if registers {
                 admin.wait_for_queue(queue, topic).await?;
+                warn_of_dead_letters(admin, operator, queue).await;
             }
             let dead_letter_topic = dead_letter_topic(&own).map(str::to_owned);
             Ok(Creation::Created { topic: topic.to_owned(), is_topic_new: created, dead_letter_topic })
@@ -174,5 +187,22 @@ impl NewQueue {
         // A plain share group keeps its progress.
         plan.changes.retain(|change| self.from != Position::Start || change.from.is_none());
         Ok(admin.apply_reset(&ResetPlan { group_type: GroupType::Share, ..plan }).await?)
+    }
+}
+
+/// The topic stays, because a producer may have written to it already.
+fn leaving_topic(error: anyhow::Error, topic: &str) -> anyhow::Error {
+    let leftover = format!("created topic {topic} but not its queue, so repeat this or delete the topic");
+    match error.downcast::<AdminError>() {
+        Ok(error) => error.about(leftover).into(),
+        Err(error) => error.context(leftover),
+    }
+}
+
+/// The ACLs of other users can hold a queue's dead letters back.
+async fn warn_of_dead_letters(admin: &Admin, operator: &dyn Operator, queue: &str) {
+    let rows = figure(queues::describe(admin, Some(queue))).await.unwrap_or_default();
+    if let Some(error) = rows.into_iter().find_map(|row| row.dead_letter_error) {
+        operator.note(&format!("Failed jobs will stay in queue {queue} for now: {error}."));
     }
 }

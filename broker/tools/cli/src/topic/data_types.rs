@@ -2,8 +2,8 @@
 
 use clap::Args;
 use goatq_admin::consume::ConsumedRecord;
-use goatq_admin::data_type::{DataType, DataTypes};
 use goatq_admin::schemas::codec::Part;
+use goatq_filter::data_type::{DataType, DataTypes};
 
 #[derive(Debug, Clone, Copy, Args)]
 pub(super) struct TypeArgs {

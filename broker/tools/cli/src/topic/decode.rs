@@ -5,10 +5,10 @@ use std::io::Write;
 use super::data_types::likely_flag;
 use crate::table::{count, escape};
 use goatq_admin::consume::ConsumedRecord;
-use goatq_admin::data_type::{DataTypes, Typed};
 use goatq_admin::schemas::SchemaId;
 use goatq_admin::schemas::codec::{Decoded, Decoder, Part};
 use goatq_admin::{Admin, AdminError, ErrorKind};
+use goatq_filter::data_type::{DataTypes, Typed};
 
 /// The decoded parts of one record.
 #[derive(Default)]

@@ -9,9 +9,9 @@ use std::collections::BTreeMap;
 use anyhow::{Context, bail, ensure};
 use goatq_admin::Admin;
 use goatq_admin::consume::ConsumedRecord;
-use goatq_admin::data_type::{DataType, DataTypes};
 use goatq_admin::produce::NewRecord;
 use goatq_admin::schemas::codec::{Decoded, Decoder, Part};
+use goatq_filter::data_type::{DataType, DataTypes};
 use serde_json::value::RawValue;
 use serde_json::{Map, Number, Value};
 

@@ -8,8 +8,8 @@ use super::data_types::TypeArgs;
 use crate::exit::usage;
 use crate::schema::{subject_name, version_number};
 use goatq_admin::Admin;
-use goatq_admin::data_type::DataType;
 use goatq_admin::schemas::codec::{Encoder, Part};
+use goatq_filter::data_type::DataType;
 
 #[derive(Debug, Clone, Args)]
 pub(super) struct EncodeArgs {

@@ -4,7 +4,7 @@ use std::io::{self, IsTerminal};
 
 use goatq_admin::consume::ConsumedRecord;
 use goatq_admin::schemas::codec::Part;
-use goatq_admin::shown::for_terminal;
+use goatq_filter::shown::for_terminal;
 
 use super::decode::DecodedParts;
 

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use clap::Args;
 use goatq_admin::consume::ConsumedRecord;
-use goatq_admin::data_type::DataTypes;
 use goatq_admin::schemas::codec::Decoder;
 use goatq_admin::{Admin, AdminError, ErrorKind};
+use goatq_filter::data_type::DataTypes;
 use goatq_filter::{Filter, Verdict};
 
 use crate::exit::usage;

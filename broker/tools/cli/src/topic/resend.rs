@@ -9,7 +9,7 @@ use goatq_admin::Admin;
 use goatq_admin::produce::Produced;
 use goatq_admin::resend;
 use goatq_admin::schemas::codec::Part;
-use goatq_admin::shown::is_text;
+use goatq_filter::shown::is_text;
 use goatq_runtime::clock::{Clock, SystemClock};
 
 use super::data_types::{TypeArgs, likely_flag};

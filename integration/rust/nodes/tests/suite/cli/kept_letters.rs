@@ -32,6 +32,13 @@ fn start_before_the_default() -> (Node, Cli) {
     (node, cli)
 }
 
+#[test]
+fn below_level_6_a_brokers_own_retention_warns_of_the_loss() {
+    let (_node, cli) = start_before_the_default();
+    let (_, warnings) = cli.both("cluster config set log.retention.ms=2s --broker 1 --dry-run");
+    assert!(warnings.contains("On broker 1, every topic without a value of its own loses"), "{warnings}");
+}
+
 /// Returns the value and the source of `retention.bytes` and of `retention.ms`.
 fn limits(node: &Node, topic: &str) -> Vec<(String, i8)> {
     let configuration_keys = Some(vec!["retention.bytes".into(), "retention.ms".into()]);

@@ -75,6 +75,7 @@ fn a_member_is_one_user_or_group() {
         assert!(refusal(&node, member, "*").contains("one User:NAME"));
     }
     assert!(refusal(&node, "User:ada", "10.0.0.1").contains("from the host *"));
+    cli.fails("role add r ada,bob", 1, "looks like several members");
     cli.fails("role remove r ada --yes", 5, "no members and no ACLs");
     assert_eq!(cli.json("role list"), json!([]));
 }

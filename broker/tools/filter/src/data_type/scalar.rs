@@ -2,11 +2,11 @@
 
 use std::fmt::Debug;
 
+use goatq_admin::{Result, count};
 use goatq_schema::framing::Guid;
 
 use super::{invalid, unreadable};
 use crate::shown::{from_hex, to_hex};
-use crate::{Result, count};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Scalar {

@@ -11,13 +11,13 @@ use std::ops::Range;
 use std::str::FromStr;
 
 use bytes::Bytes;
+use goatq_admin::schemas::codec::Part;
+use goatq_admin::{AdminError, ErrorKind, Result};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::schemas::codec::Part;
 use crate::shown::is_text;
-use crate::{AdminError, ErrorKind, Result};
 use scalar::Scalar;
 
 /// A guessed window lies between the years 2001 and 2099.
