@@ -207,7 +207,7 @@ test("a dialog that is closed during its plan changes nothing, and a changed und
   await node.call("POST", "topics", { name: "kept" });
   const openDeletion = async () => {
     await tab.go("topic?name=kept");
-    await tab.press("Delete");
+    await tab.press("Delete topic");
     await tab.see("You can undelete it for 1 day");
     await tab.page.locator("dialog input").fill("kept");
   };
@@ -215,7 +215,7 @@ test("a dialog that is closed during its plan changes nothing, and a changed und
   const closed = Promise.withResolvers<undefined>();
   await tab.page.route(/dry_run=true/, (route) => closed.promise.then(() => route.continue()), { times: 1 });
   await tab.press("Delete");
-  await tab.press("Close");
+  await tab.page.locator("dialog").getByText("Close", { exact: true }).click();
   closed.resolve(undefined);
   await tab.see("Nothing was changed");
 

@@ -95,7 +95,7 @@ const CASES: Case[] = [
     "PATCH",
     "configs?broker=2",
     { "log.retention.ms": "1h" },
-    /a broker ignores/,
+    /Broker 2 ignores/,
   ],
   move([3], /deletes 2 of the 3 replicas.*1 replica instead of at least 2/),
   [

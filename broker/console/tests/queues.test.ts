@@ -148,7 +148,7 @@ test("a change that would remove jobs asks first", async () => {
   await tab.press("Save");
   await tab.see("This change filters out or expires 3 of the 3 jobs");
   await tab.fill({ "Time to live": "", "Most deliveries": "", Backoff: "250" });
-  await tab.press("Confirm");
+  await tab.press("Save");
   await tab.row("queue.retry.backoff.ms250").waitFor();
   assert.equal(await tab.row("share.delivery.count.limit").count(), 0);
   await hasDepth(3);

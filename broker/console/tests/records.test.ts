@@ -134,7 +134,7 @@ test("each header is edited in its own form, and the others of its name stay", a
   await tab.fill({ "Headers to add": "", "Header 1": "ff 00 00 03" });
   await tab.press("Send");
   await tab.see("Sent to traced, partition 0, offset 1.");
-  const headers = [HEADERS[1], { key: "trace", value: binary("ff000003") }, HEADERS[2]];
+  const headers = [{ key: "trace", value: binary("ff000003") }, HEADERS[1], HEADERS[2]];
   assert.deepEqual((await stored("traced", 1)).headers, headers);
 });
 

@@ -89,7 +89,8 @@ test("a stopped search continues after a live tail, and covers the rest", async 
   let calls = 0;
   const hold = (route: Route) => (++calls === 2 ? undefined : route.continue());
   await tab.page.route("**/records/search?*", hold);
-  await search(tab, "events", { Where: "@.offset == 0" });
+  // The first call ends at the newest matches, however fast the node is.
+  await search(tab, "events", { Where: "@.offset == 0 || @.offset == 9999" });
   await eventually(() => assert.equal(calls, 2));
   await tab.press("Stop");
   await tab.see("Stopped at");
@@ -98,8 +99,11 @@ test("a stopped search continues after a live tail, and covers the rest", async 
   await tab.press("Live tail");
   await tab.see("Stopped at");
   await tab.press("Continue");
-  await tab.see("3 records of 30,000 read. The search is complete.");
-  assert.deepEqual(await keys(tab), ["event-2", "event-1", "event-0"]);
+  await tab.see("6 records of 30,000 read. The search is complete.");
+  assert.deepEqual(
+    await keys(tab),
+    [29_999, 29_998, 29_997, 2, 1, 0].map((n) => `event-${n}`),
+  );
   await tab.page.unroute("**/records/search?*");
 });
 

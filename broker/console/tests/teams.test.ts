@@ -56,9 +56,9 @@ test("a team is onboarded after its ACLs were shown, and not on another team's p
   await tab.screenshot("onboard");
   assert.equal((await node.callAs("admin", "GET", "role?name=payments")).status, 404);
   await tab.press("Confirm");
-  await tab.row("paymentsUser:ada5").waitFor();
+  await tab.row("paymentsUser:ada7").waitFor();
   await tab.screenshot("roles");
-  await ada.row(/Role:payments.*transactional id.*pay\./).waitFor();
+  await ada.row(/Role:payments.*transactional id\s*pay\./).waitFor();
 });
 
 test("a team sees its sizes, rights, quotas and rules, and nothing of another team", async () => {
