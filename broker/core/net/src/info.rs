@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use goatq_auth::audit::Actor;
-use goatq_auth::authorizer::PrincipalContext;
+use goatq_auth::authorizer::{LatestDecision, PrincipalContext};
 use goatq_auth::login::Login;
 use goatq_config::http::HTTP_LISTENER;
 use goatq_runtime::resources::Holder;
@@ -32,6 +32,7 @@ pub struct ConnectionInfo {
     pub peer: SocketAddr,
     /// The peer's authentication state.
     pub login: Login,
+    pub latest_decision: LatestDecision,
     /// The peer's node id, once it has authenticated as a cluster member.
     pub node: OnceLock<i32>,
     /// The timer for this connection's delayed requests.
@@ -56,6 +57,7 @@ impl ConnectionInfo {
             listener,
             peer,
             login,
+            latest_decision: LatestDecision::default(),
             node: OnceLock::new(),
             timer: LazyTimer::default(),
             extensions: Extensions::default(),

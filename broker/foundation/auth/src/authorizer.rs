@@ -6,6 +6,7 @@
 //! Unlike in Kafka, a client also has the ACLs of its [groups](Groups), and of the roles that have it or one of its
 //! groups as a member.
 
+mod latest;
 mod rules;
 mod search;
 #[cfg(test)]
@@ -14,6 +15,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytestring::ByteString;
 use goatq_metadata::format::Gate;
@@ -21,6 +23,7 @@ use goatq_metadata::image::{Acl, AclOperation, AclsImage, MetadataImage, Pattern
 use parking_lot::RwLock;
 
 use super::groups::Groups;
+pub use latest::LatestDecision;
 pub use rules::Hosts;
 pub(crate) use rules::Rules;
 use rules::naming;
@@ -102,6 +105,8 @@ pub struct Authorizer {
     listener_super_users: BTreeMap<String, BTreeSet<String>>,
     reads_groups: bool,
     rules: RwLock<Arc<Rules>>,
+    /// Grows after each change of the rules.
+    version: AtomicU64,
 }
 
 impl Authorizer {
@@ -134,6 +139,7 @@ impl Authorizer {
         let mut rules = self.rules().with(&image.acls);
         rules.has_groups = image.features.allows(Gate::Roles);
         *self.rules.write() = Arc::new(rules);
+        self.version.fetch_add(1, Ordering::Release);
     }
 
     /// Returns the authorizer that other ACLs would give.
@@ -143,6 +149,7 @@ impl Authorizer {
             listener_super_users: self.listener_super_users.clone(),
             reads_groups: self.reads_groups,
             rules: RwLock::new(Arc::new(self.rules().with(acls))),
+            version: AtomicU64::default(),
         }
     }
 

@@ -115,15 +115,16 @@ proptest! {
         let access = authorizer(&[&deleted, &acls[..acls.len() / 2]].concat(), open);
         let groups = Groups::new(&groups, only_deny);
         let callers = [client("User:ada", groups.clone(), "10.0.0.1"), client("User:eve", groups, "10.0.0.2")];
-        // As on an open connection, the groups have been looked up in the former ACLs.
-        access.allows(&callers[0], Read, ResourceType::Topic, "a");
+        // As on an open connection, the former ACLs have decided before.
+        let latest = [LatestDecision::default(), LatestDecision::default()];
+        latest[0].allows(&access, &callers[0], Read, (ResourceType::Topic, "a"));
         access.update(&image(&acls));
-        for caller in &callers {
+        for (caller, latest) in callers.iter().zip(&latest) {
             let (_, own) = access.roles_and_acls(caller);
             for operation in OPERATIONS.into_iter().skip(1) {
                 let wanted = |name: &str| oracle(&acls, open, caller, operation, name);
                 for name in ["a", "ab", "abcd", "b", "é", "éa", "z"] {
-                    let found = access.allows(caller, operation, ResourceType::Topic, name);
+                    let found = latest.allows(&access, caller, operation, (ResourceType::Topic, name));
                     prop_assert_eq!(found, wanted(name), "{:?} {:?} {}", caller, operation, name);
                     if let Verdict::Acl(acl) = access.explain(caller, operation, ResourceType::Topic, name) {
                         prop_assert!(acl.allows == found && own.contains(&acl), "{} for {:?}", acl, caller);
