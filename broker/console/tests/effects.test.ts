@@ -251,3 +251,33 @@ test("a broker's own setting says what it does", async () => {
   assert.match(await edit("log.retention.ms"), /Broker 1 ignores a log\.retention\.ms/);
   assert.match(await edit("deleted.topic.retention.ms"), /The longest deleted\.topic\.retention\.ms/);
 });
+
+test("a topic that was created again is shown again, and so is an undelete under a new name", async () => {
+  await node.call("POST", "topics", { name: "swap" });
+  await tab.go("topic?name=swap");
+  await tab.press("Delete topic");
+  await tab.see("Its id is");
+  await command(node, "topic", "delete", "swap", "-y");
+  await node.call("POST", "topics", { name: "swap" });
+  const { id } = await node.call("GET", "topic?name=swap");
+  await tab.page.locator("dialog input").fill("swap");
+  await tab.press("Delete");
+  await tab.see(`Its id is ${id}`);
+  await tab.press("Cancel");
+  assert.equal((await node.call("GET", "topic?name=swap")).id, id);
+
+  const deleted = (await node.call("GET", "deleted-topics")).find((it: { name: string }) => it.name === "swap");
+  const path = `deleted-topic/undelete?id=${encodeURIComponent(deleted.id)}&dry_run=true`;
+  const plan = await node.call("POST", path, { name: "swap2" });
+  assert.match(JSON.stringify(plan), /create the DENY rules.*Not carried to the new name/);
+  const printed = await command(node, "topic", "undelete", "swap", "--as", "swap2", "--dry-run", "--json");
+  assert.deepEqual(JSON.parse(printed), plan);
+});
+
+test("a new queue says that its TTL applies to the records that its topic has already", async () => {
+  await node.call("POST", "topics", { name: "aged" });
+  await produce(node, "aged", 3);
+  const body = { name: "aged", configs: { "queue.ttl.ms": "1d" }, confirmed: false };
+  assert.match((await node.call("POST", "queues", body)).question, /up to 3 records already.*queue\.ttl\.ms/);
+  assert.match((await attempt(node, "queue", "create", "aged", "--ttl", "1d")).errors, /up to 3 records already/);
+});

@@ -110,6 +110,8 @@ test("a deleted topic is undeleted under a new name, or purged", async () => {
   await tab.see("already exists");
   await tab.fill({ Name: "rescued" });
   await tab.press("Undelete");
+  await tab.see("Not carried to the new name");
+  await tab.press("Undelete");
   await tab.row("rescuedIn sync").waitFor();
   await tab.press("Purge", "obsolete");
   await tab.press("Purge");

@@ -93,7 +93,10 @@ function Letters({
           button="Redrive"
           submit={chosen.length > 0 ? redrive : () => Promise.reject(new Error("Choose some first."))}
         >
-          <p>This sends {plural(chosen.length, "dead letter")} back to the queue as new jobs.</p>
+          <p>
+            This sends {plural(chosen.length, "dead letter")} back to the queue as new jobs. Other consumers of its
+            topic get them too.
+          </p>
           {uncommitted > 0 && (
             <p class="notice bad">
               Your choice has {plural(uncommitted, "job")} from an aborted or open transaction. {COPY_CAUTION}

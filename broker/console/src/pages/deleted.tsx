@@ -53,7 +53,8 @@ function Actions({ topic }: { topic: DeletedTopic }) {
       <Action label="Purge" title={`Purge ${topic.name}`} kind="danger" needs={[right("delete", "topic", topic.name)]}>
         <Form button="Purge" destructive submit={purge}>
           <p>
-            This removes the records of the deleted topic <strong>{topic.name}</strong>. It cannot be undone.
+            This removes all records of the deleted topic <strong>{topic.name}</strong>, with the id {id}. Their number
+            is unknown. It cannot be undone.
           </p>
         </Form>
       </Action>

@@ -4,6 +4,7 @@
 //! file or the network: a schema can name only its [`Dependency`]s and Protobuf's built-in imports.
 
 mod avro;
+pub mod diff;
 mod document;
 pub mod framing;
 mod json;

@@ -1,17 +1,16 @@
 //! The routes that apply a [`Plan`]. With `dry_run=true`, they return it instead.
 
 use axum::response::Response;
+use goatq_admin::AdminError;
 use goatq_admin::configs::Resource;
 use goatq_admin::plan::Plan;
 use goatq_admin::plan::configs::{short_retention, value};
 use goatq_admin::topics::NewTopic;
-use goatq_admin::undelete::UNDELETE_WARNING;
-use goatq_admin::{AdminError, ErrorKind};
 use goatq_protocol::{ErrorCode, Uuid};
 use serde::Deserialize;
 
 use super::call::{Call, invalid, json};
-use crate::server::http::error::{HttpError, Result};
+use crate::server::http::error::Result;
 
 const DRY_RUN: &str = "dry_run";
 
@@ -87,13 +86,7 @@ pub(super) async fn delete_topic(call: &Call) -> Result<Response> {
 pub(super) async fn undelete_topic(call: &Call, id: Uuid) -> Result<Response> {
     let Undelete { name, force } = call.body()?;
     if call.flag(DRY_RUN)? {
-        if !call.admin.deleted_topics().await?.iter().any(|topic| topic.id == id) {
-            return Err(HttpError::new(ErrorKind::NotFound, format!("there is no recoverable topic with id {id}")));
-        }
-        if call.admin.topic(&name).await.is_ok() {
-            return Err(HttpError::new(ErrorKind::AlreadyExists, format!("topic {name} already exists")));
-        }
-        return preview("Undelete the topic.".to_owned(), [UNDELETE_WARNING.to_owned()]);
+        return json(call.admin.plan_undelete(id, &name).await);
     }
     json(call.admin.undelete_topic(id, &name, force).await)
 }

@@ -3,8 +3,7 @@
 use axum::response::Response;
 use goatq_admin::ErrorKind;
 use goatq_admin::schemas::{
-    Definition, Reference, SchemaId, SchemaType, Selector, Setting, StoredSchema, SubjectVersion, Verdict, diff,
-    parse_id,
+    Definition, Reference, SchemaId, SchemaType, Selector, Setting, StoredSchema, SubjectVersion, Verdict, parse_id,
 };
 use serde::{Deserialize, Serialize};
 
@@ -120,5 +119,5 @@ pub(super) async fn differences(call: &Call) -> Result<Response> {
     let select = |version| Selector::Version { subject: subject.to_owned(), version: Some(version) };
     let old = call.admin.schema(&select(version(call, "from")?)).await?;
     let new = call.admin.schema(&select(version(call, "to")?)).await?;
-    json(Ok(diff::hunks(&old.definition, &new.definition)))
+    json(Ok(old.definition.hunks(&new.definition)))
 }

@@ -11,6 +11,7 @@ mod mirrored;
 mod moves;
 mod roles;
 mod teams;
+pub mod undeletes;
 
 use std::time::Duration;
 
@@ -48,7 +49,8 @@ enum Step {
     CreateAcls(Vec<Acl>),
     DeleteAcls(Vec<Acl>),
     ChangeGuardrails(ChangeGuardrails),
-    DeleteTopic(String),
+    /// The name, and the id that the plan has described.
+    DeleteTopic(String, Option<String>),
     DeleteUser(String),
 }
 
@@ -61,7 +63,7 @@ impl Plan {
                 Step::CreateAcls(acls) => admin.create_acls(acls).await,
                 Step::DeleteAcls(acls) => admin.delete_acls(acls).await,
                 Step::ChangeGuardrails(change) => admin.change_guardrails(change, false).await.map(drop),
-                Step::DeleteTopic(name) => admin.delete_topic(name).await,
+                Step::DeleteTopic(name, id) => admin.delete_planned_topic(name, id.as_deref()).await,
                 Step::DeleteUser(name) => admin.delete_user(name).await,
             };
             applied
@@ -76,7 +78,7 @@ pub(crate) async fn figure<T>(query: impl Future<Output = Result<T>>) -> Option<
     tokio::time::timeout(FIGURE_TIMEOUT, Box::pin(query)).await.ok()?.ok()
 }
 
-fn records(number: Option<i64>) -> String {
+pub(crate) fn records(number: Option<i64>) -> String {
     number
         .map_or_else(|| "an unknown number of records".to_owned(), |it| format!("up to {}", super::count(it, "record")))
 }

@@ -2,7 +2,6 @@
 
 mod call;
 pub mod codec;
-pub mod diff;
 mod references;
 mod text;
 

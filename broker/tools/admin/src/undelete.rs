@@ -13,10 +13,6 @@ use super::error::on_topic;
 use super::plan::span;
 use super::{Admin, AdminError, ErrorKind, Result, Target, check};
 
-/// What a user must know before or after an undelete.
-pub const UNDELETE_WARNING: &str =
-    "Retention by time resumes after undeleted.topic.grace.ms. Raise retention.ms to keep older records.";
-
 impl Admin {
     /// Lists the recoverable topics, latest deletion first.
     pub async fn deleted_topics(&self) -> Result<Vec<DeletedTopic>> {

@@ -24,8 +24,9 @@ impl RequestContext {
 
     /// Returns whether the client is authorized for `operation` on the resource.
     pub(crate) fn is_authorized(&self, operation: AclOperation, kind: ResourceType, name: &str) -> bool {
-        self.authorizer()
-            .is_none_or(|access| access.allows(&self.connection.principal_context(), operation, kind, name))
+        let Some(access) = self.authorizer() else { return true };
+        let connection = &self.connection;
+        connection.latest_decision.allows(access, &connection.principal_context(), operation, (kind, name))
     }
 
     /// Returns whether the client is authorized for `operation` on at least one resource of this type.

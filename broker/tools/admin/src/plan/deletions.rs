@@ -15,7 +15,7 @@ use crate::configs::value_of;
 use crate::doctor::nodes::{RESERVE_KEYS, reserve};
 use crate::queues::{self, QueuePartition};
 use crate::topics::Topic;
-use crate::{Admin, Result, count};
+use crate::{Admin, AdminError, ErrorKind, Result, count};
 
 const FINAL: &str = "The deletion is final.";
 
@@ -82,11 +82,24 @@ impl Admin {
                 warnings.extend((number != Some(0)).then(|| format!("Topic {name} has {}.", records(number))));
                 let topic = topics.iter().find(|topic| topic.name == *name);
                 warnings.extend(queue_warnings(name, topic, rows.as_deref().unwrap_or_default()));
-                let changes = vec![format!("Delete topic {name} and all its records.")];
-                Plan { changes, warnings, steps: vec![Step::DeleteTopic(name.clone())] }
+                let id = topic.map(|topic| topic.id.clone());
+                let identity = id.as_ref().map(|id| format!(" Its id is {id}.")).unwrap_or_default();
+                let changes = vec![format!("Delete topic {name} and all its records.{identity}")];
+                Plan { changes, warnings, steps: vec![Step::DeleteTopic(name.clone(), id)] }
             };
             names.iter().map(plan).collect()
         })
+    }
+
+    /// Refuses another topic of that name than the one that was planned.
+    pub(super) async fn delete_planned_topic(&self, name: &str, id: Option<&str>) -> Result<()> {
+        if let Some(id) = id
+            && figure(self.topic(name)).await.is_some_and(|topic| topic.id != id)
+        {
+            let message = format!("topic {name} was deleted and created again meanwhile, so it stays");
+            return Err(AdminError::new(ErrorKind::Conflict, message));
+        }
+        self.delete_topic(name).await
     }
 
     /// Returns the topics that have data in a log directory with less than twice its reserve, each with that broker.

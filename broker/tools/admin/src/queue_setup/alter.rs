@@ -59,7 +59,8 @@ impl QueueChange {
                 return Err(usage("the queue reads no topic yet; name one with --topic"));
             };
             let replicas = first.replication_factor().try_into().ok();
-            configs::confirm_losses(admin, operator, (queue, &topics), (&own, &shared)).await?;
+            let warnings = configs::lost_backlogs(admin, &added, (&own, &shared)).await;
+            configs::confirm_losses(admin, operator, (queue, &topics), (&own, &shared), warnings).await?;
             configs::prepare_dead_letters(admin, &own, replicas).await?;
             if !added.is_empty() || shared.iter().any(|(key, value)| key.starts_with("queue.") && value.is_some()) {
                 shared.entry(QUEUE_ENABLE.to_owned()).or_insert_with(|| Some("true".to_owned()));

@@ -11,6 +11,7 @@ use crate::backlog::Losses;
 use crate::configs::{Resource, value_of};
 use crate::count;
 use crate::plan::configs::short_retention;
+use crate::plan::{figure, records};
 use crate::topics::NewTopic;
 use crate::{Admin, ErrorKind, queues};
 
@@ -103,14 +104,14 @@ pub(super) async fn create_or_alter(admin: &Admin, mut topic: NewTopic, changes:
 }
 
 /// Asks before changes that would remove waiting records from this queue, or from another one on its topics. Warns of
-/// the changes to its topics as `goatq topic alter` does.
+/// the changes to its topics as `goatq topic alter` does, after the caller's own `warnings`.
 pub(super) async fn confirm_losses(
     admin: &Admin,
     operator: &dyn Operator,
     (queue, topics): (&str, &BTreeSet<String>),
     (own, shared): (&Changes, &Changes),
+    mut warnings: Vec<String>,
 ) -> anyhow::Result<()> {
-    let mut warnings = Vec::new();
     for topic in topics {
         match admin.plan_configs(Resource::Topic(topic.clone()), shared.clone(), operator.now_ms()).await {
             Ok(plan) => warnings.extend(plan.warnings),
@@ -125,6 +126,31 @@ pub(super) async fn confirm_losses(
     }
 }
 
+/// Warns of the records in topics that a queue begins to read. No broker can count which of them would go.
+pub(super) async fn lost_backlogs(
+    admin: &Admin,
+    topics: &[String],
+    (own, shared): (&Changes, &Changes),
+) -> Vec<String> {
+    let keys = Vec::from_iter(own.iter().chain(shared).filter(|it| is_removing(*it)).map(|(key, _)| key.as_str()));
+    if keys.is_empty() || topics.is_empty() {
+        return Vec::new();
+    }
+    let counts = figure(async { Ok(admin.count_records(&admin.topics(Some(topics)).await?).await) }).await;
+    let warning = |(topic, number): (String, Option<i64>)| {
+        let records = records(number);
+        let keys = keys.join(" and ");
+        format!(
+            "Topic {topic} has {records} already. The queue applies {keys} to those too, and can drop them at once."
+        )
+    };
+    counts.unwrap_or_default().into_iter().filter(|(_, number)| *number != Some(0)).map(warning).collect()
+}
+
+fn is_removing((key, value): (&String, &Option<String>)) -> bool {
+    REMOVING_KEYS.contains(&key.as_str()) && value.as_ref().is_some_and(|it| !it.is_empty())
+}
+
 /// Returns the question to ask if jobs would go.
 async fn lost_jobs(
     admin: &Admin,
@@ -132,9 +158,6 @@ async fn lost_jobs(
     (queue, topics): (&str, &BTreeSet<String>),
     (own, shared): (&Changes, &Changes),
 ) -> anyhow::Result<Option<String>> {
-    let is_removing = |(key, value): (&String, &Option<String>)| {
-        REMOVING_KEYS.contains(&key.as_str()) && value.as_ref().is_some_and(|it| !it.is_empty())
-    };
     // A TTL counts from the due time, and the topic's applies if the queue has none.
     let moves_expiry = |key: &String| OWN_TIMES.iter().any(|(own, shared)| key == own || key == shared);
     let matters = |changes: &Changes| changes.iter().any(|change| is_removing(change) || moves_expiry(change.0));

@@ -99,7 +99,10 @@ impl NewQueue {
             let (mut own, mut topic_changes) = configs::split(changes);
             configs::validate(admin, queue, &own).await?;
             let others = [topic.to_owned()].into();
-            configs::confirm_losses(admin, operator, (queue, &others), (&Changes::new(), &topic_changes)).await?;
+            let backlog = Vec::from_iter((self.from != Position::End).then(|| topic.to_owned()));
+            let warnings = configs::lost_backlogs(admin, &backlog, (&own, &topic_changes)).await;
+            configs::confirm_losses(admin, operator, (queue, &others), (&Changes::new(), &topic_changes), warnings)
+                .await?;
             for (key, value) in NEW_TOPIC_CONFIGS {
                 // The timestamp type of an existing topic concerns its other consumers too.
                 let applies = topic_configs.is_none() || !is_enabled && key.starts_with("queue.");

@@ -1,6 +1,7 @@
 //! Schemas as text for people.
 
 use goatq_schema::SchemaType;
+use goatq_schema::diff::{self, Line};
 
 use super::{Definition, Reference};
 
@@ -8,6 +9,11 @@ use super::{Definition, Reference};
 const MAX_INDENT: usize = 32;
 
 impl Definition {
+    /// Returns the runs of lines that differ in `new`.
+    pub fn hunks(&self, new: &Self) -> Vec<Vec<Line>> {
+        diff::hunks(&self.full_text(), &new.full_text())
+    }
+
     /// Returns the schema on several lines. The registry stores Protobuf that way, and the other types on one line.
     pub fn pretty(&self) -> String {
         match self.schema_type {
@@ -17,7 +23,7 @@ impl Definition {
     }
 
     /// Returns everything in which two versions can differ.
-    pub(super) fn full_text(&self) -> String {
+    fn full_text(&self) -> String {
         let mut text = format!("type: {}\n", self.schema_type);
         for Reference { name, subject, version } in &self.references {
             text += &format!("reference {name}: {subject} version {version}\n");

@@ -12,9 +12,9 @@ use super::{subject_name, version_number};
 use crate::connect::ClientArgs;
 use crate::exit::RISKS_FOUND;
 use crate::table::{escape, optional, wrap};
-use goatq_admin::schemas::diff::{self, Line};
 use goatq_admin::schemas::{Definition, Selector};
 use goatq_admin::{Admin, AdminError, ErrorKind};
+use goatq_schema::diff::Line;
 
 #[derive(Debug, Args)]
 pub struct Check {
@@ -106,7 +106,7 @@ impl Diff {
                 (self.stored(admin, Some(from)).await?, new)
             }
         };
-        let hunks = diff::hunks(&old.definition, &new.definition);
+        let hunks = old.definition.hunks(&new.definition);
         args.finish(&json!({ "from": old.version, "to": new.version, "hunks": hunks }), || text(&old, &new, &hunks))
     }
 

@@ -4,7 +4,6 @@ use std::process::ExitCode;
 
 use clap::{ArgGroup, Args};
 use goatq_protocol::Uuid;
-use goatq_rpc::inventory::StateKind;
 use goatq_rpc::undelete::DeletedTopic;
 use jiff::Timestamp;
 use serde_json::json;
@@ -12,7 +11,7 @@ use serde_json::json;
 use crate::connect::ClientArgs;
 use crate::exit::usage;
 use crate::table::{Table, count, list, optional};
-use goatq_admin::undelete::UNDELETE_WARNING;
+use goatq_admin::plan::undeletes::{not_carried, undelete_warnings};
 use goatq_admin::{Admin, AdminError, ErrorKind};
 
 #[derive(Debug, Args)]
@@ -30,7 +29,7 @@ pub struct Undelete {
     #[command(flatten)]
     selection: Selection,
     /// Only list the recoverable topics.
-    #[arg(long, conflicts_with_all = ["new_name", "force"])]
+    #[arg(long, conflicts_with_all = ["new_name", "force", "dry_run"])]
     list: bool,
     /// Give the topic this name, for example because its own is taken. It gets the DENY rules of the old name.
     #[arg(long = "as", value_name = "NAME", requires = "selection")]
@@ -38,6 +37,9 @@ pub struct Undelete {
     /// Undelete the topic even if partitions are offline or may have lost records.
     #[arg(long, requires = "selection")]
     force: bool,
+    /// Print the changes and their warnings, without making them.
+    #[arg(long, requires = "selection")]
+    dry_run: bool,
 }
 
 #[derive(Debug, Args)]
@@ -85,6 +87,10 @@ impl Undelete {
         }
         let topic = self.selection.one(admin, args).await?;
         let name = self.new_name.as_deref().unwrap_or(&topic.name);
+        if self.dry_run {
+            return args.preview(&admin.plan_undelete(topic.id, name).await?);
+        }
+        undelete_warnings(&topic, name).iter().for_each(|warning| args.note(warning));
         admin.undelete_topic(topic.id, name, self.force).await.map_err(|mut error| {
             if error.kind == ErrorKind::AlreadyExists {
                 error.message += " with --as NAME";
@@ -94,9 +100,7 @@ impl Undelete {
         if self.force {
             args.note(format!("State of the records: {}.", state(&topic)));
         }
-        args.note(UNDELETE_WARNING);
-        let not_carried = if topic.name == name { Vec::new() } else { StateKind::left_behind(StateKind::in_rename) };
-        not_carried.iter().for_each(|line| args.note(format!("Not carried to the new name: {line}.")));
+        let not_carried = not_carried(&topic, name);
         let result = json!({ "name": name, "id": topic.id, "status": "undeleted", "not_carried": not_carried });
         args.finish(&result, || format!("Undeleted topic {name}."))
     }

@@ -2,8 +2,6 @@
 
 use serde::Serialize;
 
-use super::Definition;
-
 /// The unchanged lines that are kept before and after a change.
 const CONTEXT_LINES: usize = 3;
 /// Bounds the table of common lines. Beyond it, all lines from the first change to the last count as replaced.
@@ -34,8 +32,8 @@ impl Line {
 }
 
 /// Returns the runs of changed lines, each with the lines around it. Equal schemas have none.
-pub fn hunks(old: &Definition, new: &Definition) -> Vec<Vec<Line>> {
-    group(&compare(&old.full_text(), &new.full_text()))
+pub fn hunks(old: &str, new: &str) -> Vec<Vec<Line>> {
+    group(&compare(old, new))
 }
 
 fn compare(old: &str, new: &str) -> Vec<Line> {
