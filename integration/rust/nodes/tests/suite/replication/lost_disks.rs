@@ -55,7 +55,13 @@ fn all_vote_with_their_disks(cluster: &Cluster) {
 /// By default, a replica that has crashed cannot tell alone whether it has all committed records.
 pub(crate) fn elect_crashed_survivor(survivor: &Node) {
     goatq(survivor, "cluster wait --brokers 1");
-    goatq(survivor, "cluster unclean --elect");
+    // The command fails while a partition's only replica is on a node that has not registered again.
+    let elect = || {
+        let (succeeded, output) = crate::mirror::goatq(survivor, "cluster unclean --elect");
+        anyhow::ensure!(succeeded, "{output}");
+        Ok(Some(()))
+    };
+    wait_until("every partition has a leader", elect).unwrap();
 }
 
 #[test]
