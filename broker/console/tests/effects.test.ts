@@ -249,6 +249,9 @@ test("a queue's form warns of its topic's retention first, and a script is not a
 test("a broker's own setting says what it does", async () => {
   const edit = (key: string) => warnings("admin", "PATCH", "configs?broker=1&dry_run=true", { [key]: "2s" });
   assert.match(await edit("log.retention.ms"), /Broker 1 ignores a log\.retention\.ms/);
+  await command(node, "cluster", "config", "set", "log.retention.ms=100d");
+  const deletion = await warnings("admin", "PATCH", "configs?broker=1&dry_run=true", { "log.retention.ms": null });
+  assert.match(deletion, /returns to the cluster's value, which is 8640000000/);
   assert.match(await edit("deleted.topic.retention.ms"), /The longest deleted\.topic\.retention\.ms/);
 });
 

@@ -53,6 +53,7 @@ function Letters({
   const [chosenIds, setChosenIds] = useState<string[]>([]);
   const pending = page.letters.filter((letter) => !letter.redriven);
   const chosen = pending.filter((letter) => chosenIds.includes(id(letter)));
+  const unlisted = chosenIds.filter((it) => !page.letters.some((letter) => id(letter) === it)).length;
   const uncommitted = chosen.filter((letter) => letter.transaction).length;
   const redrive = async () => {
     // The oldest goes first, which keeps the order of a key.
@@ -66,6 +67,7 @@ function Letters({
       sent += totals.sent;
       unavailable += totals.unavailable;
     }
+    setChosenIds([]);
     const done = `Sent ${plural(sent, "job")} back to the queue.`;
     if (unavailable > 0) throw new Error(`${done} The topic no longer has the records of ${unavailable} more.`);
     return done;
@@ -97,6 +99,9 @@ function Letters({
             This sends {plural(chosen.length, "dead letter")} back to the queue as new jobs. Other consumers of its
             topic get them too.
           </p>
+          {unlisted > 0 && (
+            <p class="notice warn">It leaves out {plural(unlisted, "chosen letter")} that the list no longer shows.</p>
+          )}
           {uncommitted > 0 && (
             <p class="notice bad">
               Your choice has {plural(uncommitted, "job")} from an aborted or open transaction. {COPY_CAUTION}

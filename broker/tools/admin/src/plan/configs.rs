@@ -142,7 +142,7 @@ impl Admin {
     }
 
     async fn cluster_warnings(&self, changes: &Changes) -> Vec<String> {
-        let mut warnings = deletion_warnings(changes);
+        let mut warnings = deletion_warnings(changes, Some(&[]));
         let brokers = self.cluster().await.map(|cluster| cluster.brokers).unwrap_or_default();
         let describe = async |broker: &Broker| {
             if broker.fenced { None } else { figure(self.configs(&Resource::Broker(broker.id))).await }
@@ -162,7 +162,9 @@ impl Admin {
     }
 
     async fn broker_warnings(&self, id: i32, changes: &Changes) -> Vec<String> {
-        let mut warnings = deletion_warnings(changes);
+        let deletes = deleting_defaults(changes, false).next().is_some();
+        let of_cluster = if deletes { figure(self.configs(&Resource::Cluster)).await } else { None };
+        let mut warnings = deletion_warnings(changes, of_cluster.as_deref());
         if changes.contains_key(UNDELETE_PERIOD) {
             warnings.push(format!("The longest {UNDELETE_PERIOD} of any broker applies to all of them."));
         }
@@ -194,12 +196,18 @@ fn deleting_defaults(changes: &Changes, is_set: bool) -> impl Iterator<Item = St
     keys.filter(move |key| changes.get(key).is_some_and(|value| value.is_some() == is_set))
 }
 
-/// DescribeConfigs cannot tell the value that follows, which may also differ between the brokers.
-fn deletion_warnings(changes: &Changes) -> Vec<String> {
-    let effect = "That can delete records of every topic without a value of its own.";
-    deleting_defaults(changes, false)
-        .map(|key| format!("{key} returns to the file's value or the default. {effect}"))
-        .collect()
+/// `of_cluster` has the cluster-wide values that remain, if they are known. DescribeConfigs cannot tell what follows
+/// those, which may also differ between the brokers.
+fn deletion_warnings(changes: &Changes, of_cluster: Option<&[ConfigEntry]>) -> Vec<String> {
+    let warning = |key: String| {
+        let next = match of_cluster.map(|entries| value_of::<String>(entries, &key)) {
+            Some(Some(value)) => format!("the cluster's value, which is {value}"),
+            Some(None) => "the file's value or the default".to_owned(),
+            None => "the cluster's value, the file's value or the default".to_owned(),
+        };
+        format!("{key} returns to {next}. That can delete records of every topic without a value of its own.")
+    };
+    deleting_defaults(changes, false).map(warning).collect()
 }
 
 /// Says what `topics` lose by a change of a broker's `current` defaults.
