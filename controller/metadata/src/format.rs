@@ -72,6 +72,14 @@ gates! {
     KeptDeadLetters = 6,
     /// Roles have members, and ACLs match the groups of a bearer token.
     Roles = 6,
+    /// A coordinator resets the offsets of a group that has members.
+    GroupReset = 6,
+    /// A queue can be paused.
+    QueuePause = 6,
+    /// A consumer that names its rack reads from a replica there, unless the broker says otherwise.
+    RackReads = 6,
+    /// The nodes store their audit events in an internal topic.
+    AuditTrail = 6,
 }
 
 /// The cluster is at a format level that this build does not support.

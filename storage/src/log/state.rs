@@ -110,6 +110,8 @@ pub(super) struct State {
     pub(super) pending_deletions: VecDeque<DeletedSegment>,
     /// The first offsets not yet compacted.
     pub(super) first_dirty: i64,
+    /// Retention deletes no segment that has this offset or a later one.
+    pub(super) kept_from: i64,
     /// Why the log cannot be compacted.
     pub(super) uncleanable: Option<String>,
     /// The log accepts no more appends.

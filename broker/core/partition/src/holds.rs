@@ -52,10 +52,14 @@ impl Partition {
     /// Begins or renews the hold of a backup.
     pub fn hold(&self, backup: Uuid, now: Duration) {
         let remote = self.remote();
-        let start = self.log_start_offset();
         let until = now + LEASE;
         let holds = &mut self.holds.lock().holds;
         let renewed = holds.iter().position(|hold| hold.backup == backup).map(|index| holds.remove(index));
+        if renewed.is_none() {
+            // A run of retention may have read the holds already. The next run narrows this.
+            self.log().keep_from(0);
+        }
+        let start = self.log_start_offset();
         holds.insert(0, Hold { until, ..renewed.unwrap_or(Hold { backup, until, start, remote }) });
         holds.truncate(MAX_HOLDS);
     }
@@ -69,8 +73,8 @@ impl Partition {
         self.holds.lock().holds.iter().any(|hold| now < hold.until)
     }
 
-    /// Returns the offset from which the local segments must stay.
-    pub fn held_from(&self, now: Duration) -> i64 {
+    /// Returns the offset from which the local segments must stay, and tells the log. Call it before each retention.
+    pub fn apply_holds(&self, now: Duration) -> i64 {
         let remote = self.remote();
         let has_space = self.log().health().has_space();
         let holds = &mut self.holds.lock().holds;
@@ -80,10 +84,10 @@ impl Partition {
                 hold.remote.clone_from(&remote);
             }
         }
-        if !has_space {
-            return i64::MAX;
-        }
-        holds.iter().map(Hold::local_start).min().unwrap_or(i64::MAX)
+        let held_from = if has_space { holds.iter().map(Hold::local_start).min() } else { None };
+        let held_from = held_from.unwrap_or(i64::MAX);
+        self.log().keep_from(held_from);
+        held_from
     }
 
     /// Returns whether the cleaner must wait. A record after a backup's end could replace one that it has yet to copy.

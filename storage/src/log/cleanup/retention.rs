@@ -101,8 +101,11 @@ impl Log {
     /// next [`Self::retain`] deletes the segments below it. The change survives a restart only once the directory has
     /// written its checkpoint.
     pub fn advance_start_offset(&self, offset: i64, high_watermark: i64) -> Result<i64, LogError> {
-        let mut state = self.settled_state();
-        self.check_writable(&state)?;
+        self.advance_start(&mut self.settled_state(), offset, high_watermark)
+    }
+
+    fn advance_start(&self, state: &mut State, offset: i64, high_watermark: i64) -> Result<i64, LogError> {
+        self.check_writable(state)?;
         let limit = high_watermark.min(state.end);
         if offset > limit {
             return Err(LogError::OutOfRange { offset, start: state.start, end: limit });
@@ -110,9 +113,15 @@ impl Log {
         if offset > state.start {
             state.start = offset;
             state.first_dirty = state.first_dirty.max(offset);
-            self.publish(&state);
+            self.publish(state);
         }
         Ok(state.start)
+    }
+
+    /// Makes retention keep the segments from `offset` on, instead of those that an earlier call named. This also
+    /// binds a run of [`Self::retain`] that has begun, unless it has already moved the log start offset.
+    pub fn keep_from(&self, offset: i64) {
+        self.state.lock().kept_from = offset;
     }
 
     /// Deletes segments past the retention time or size or below the log start, up to the high watermark. Segments
@@ -175,9 +184,12 @@ impl Log {
         if count == retention_view.segments.len() && !self.roll_at(retention_view.end, now_ms)? {
             count -= 1;
         }
+        let mut state = self.settled_state();
+        let count = retention_view.segments[..count].partition_point(|(_, end)| *end <= state.kept_from);
         let mut retained = Retained::default();
         let Some((_, new_start)) = retention_view.segments[..count].last() else { return Ok(Some(retained)) };
-        self.advance_start_offset(*new_start, *new_start)?;
+        self.advance_start(&mut state, *new_start, *new_start)?;
+        drop(state);
         let saved = self.checkpoints.save_log_start(&self.name, self.durable_start_offset());
         start_marker::write_unless_saved(saved, self.resources.disk().as_ref(), &self.dir, *new_start)?;
         for (segment, _) in retention_view.segments.iter().take(count) {

@@ -386,6 +386,7 @@ pub(in crate::log) fn load(
         last_checkpoint_ms: now_ms,
         pending_deletions: VecDeque::new(),
         first_dirty: options.first_dirty_offset.min(end),
+        kept_from: i64::MAX,
         uncleanable: None,
         closed: false,
         abandoned: false,

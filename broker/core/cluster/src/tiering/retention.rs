@@ -155,7 +155,7 @@ impl Tiering {
         self.on_disk(task, move |partition, now_ms| {
             let log = partition.log();
             let start = log.advance_start_offset(offset, partition.high_watermark())?;
-            log.retain(now_ms, start.min(partition.held_from(now))).map(drop)
+            log.retain(now_ms, start.min(partition.apply_holds(now))).map(drop)
         })
         .await
     }

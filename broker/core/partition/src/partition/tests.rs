@@ -2,6 +2,7 @@
 
 mod disks;
 mod handover;
+mod holds;
 mod majority;
 mod producer_memory;
 mod sequence_gaps;

@@ -41,7 +41,7 @@ fn retain(parts: &TaskParts) -> (usize, u64) {
             false if ignores_time => size_limit(&partition, now_ms),
             false => partition.retention_limit(now_ms, || parts.stopping()),
         };
-        let limit = limit.map(|limit| limit.min(partition.held_from(parts.clock.monotonic())));
+        let limit = limit.map(|limit| limit.min(partition.apply_holds(parts.clock.monotonic())));
         match limit.and_then(|limit| partition.log().retain(now_ms, limit)) {
             Ok(removed) => {
                 if removed.segments > 0 {

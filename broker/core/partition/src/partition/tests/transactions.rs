@@ -39,7 +39,7 @@ impl Fixture {
     }
 }
 
-fn leader() -> Fixture {
+pub(super) fn leader() -> Fixture {
     leading(goatq_storage::config::LogConfig::default().durability)
 }
 
