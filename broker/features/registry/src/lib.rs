@@ -9,7 +9,7 @@
 //! |---|---|
 //! | Parsing schemas, compatibility and decoding records | `goatq-schema` |
 //! | Reading and writing `_schemas`, and validating records | `schemas` in `goatq-node` |
-//! | Refusing copies whose [ids conflict](IdConflicts) | `schema_ids` in `goatq-mirror` and `goatq-admin` |
+//! | Refusing copies whose [ids conflict](IdConflicts) | `schema_ids` in `goatq-mirror` and `goatq-backup` |
 //! | Commands | `schema` in `goatq-cli`; `schemas` in `goatq-admin` |
 
 mod access;

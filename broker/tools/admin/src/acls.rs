@@ -77,17 +77,17 @@ pub struct Acl {
 /// Selects the ACLs that equal every given field.
 #[derive(Debug, Clone, Default, Deserialize)]
 pub struct AclFilter {
-    pub(crate) principal: Option<String>,
-    pub(crate) host: Option<String>,
-    pub(crate) resource_type: Option<ResourceType>,
-    pub(crate) resource_name: Option<String>,
-    pub(crate) pattern_type: Option<PatternType>,
-    pub(crate) operation: Option<Operation>,
-    pub(crate) permission: Option<Permission>,
+    pub principal: Option<String>,
+    pub host: Option<String>,
+    pub resource_type: Option<ResourceType>,
+    pub resource_name: Option<String>,
+    pub pattern_type: Option<PatternType>,
+    pub operation: Option<Operation>,
+    pub permission: Option<Permission>,
 }
 
 impl AclFilter {
-    pub(crate) fn request(&self) -> DescribeAclsRequest {
+    pub fn request(&self) -> DescribeAclsRequest {
         DescribeAclsRequest {
             resource_type_filter: self.resource_type.map_or(ANY, |value| value as i8),
             resource_name_filter: self.resource_name.clone().map(Into::into),
@@ -133,7 +133,7 @@ impl Acl {
         })
     }
 
-    pub(crate) fn from_stored(acl: &image::Acl) -> Result<Self> {
+    pub fn from_stored(acl: &image::Acl) -> Result<Self> {
         Ok(Self {
             principal: acl.principal.to_string(),
             host: acl.host.to_string(),
@@ -145,7 +145,7 @@ impl Acl {
         })
     }
 
-    pub(crate) fn to_stored(&self) -> Result<image::Acl> {
+    pub fn to_stored(&self) -> Result<image::Acl> {
         Ok(image::Acl {
             principal: self.principal.as_str().into(),
             host: self.host.as_str().into(),

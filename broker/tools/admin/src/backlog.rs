@@ -12,7 +12,7 @@ use super::queues::QueuePartition;
 use super::{Admin, ErrorKind, Result, Target};
 
 /// Partitions in progress at a time.
-pub(crate) const PARALLEL: usize = 16;
+pub const PARALLEL: usize = 16;
 
 /// What a change of configs would remove from a backlog.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -22,7 +22,7 @@ pub(crate) struct Losses {
     pub(crate) possible: i64,
 }
 
-pub(crate) fn request(operation: i8, group: &str, topic: &str, partition: i32) -> QueueBacklogRequest {
+pub fn request(operation: i8, group: &str, topic: &str, partition: i32) -> QueueBacklogRequest {
     QueueBacklogRequest { operation, group: group.into(), topic: topic.into(), partition, ..Default::default() }
 }
 
@@ -33,7 +33,7 @@ impl Admin {
     }
 
     /// Sends a request once.
-    pub(crate) async fn backlog(&self, target: Target, request: &QueueBacklogRequest) -> Result<QueueBacklogResponse> {
+    pub async fn backlog(&self, target: Target, request: &QueueBacklogRequest) -> Result<QueueBacklogResponse> {
         let response = self.send(target, request, VERSION).await?;
         check_partition(&request.topic, request.partition, response.error_code, response.error_message.as_deref())?;
         Ok(response)

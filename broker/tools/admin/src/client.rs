@@ -252,7 +252,7 @@ impl Admin {
         }
     }
 
-    pub(crate) fn backoff(&self) -> Backoff {
+    pub fn backoff(&self) -> Backoff {
         Backoff { retry_for: self.retry_for, first_failure: None, delays: BACKOFF }
     }
 
@@ -261,7 +261,7 @@ impl Admin {
     }
 
     /// Returns the ids of the brokers that earlier responses listed.
-    pub(crate) fn known_brokers(&self) -> Vec<i32> {
+    pub fn known_brokers(&self) -> Vec<i32> {
         self.brokers.lock().keys().copied().collect()
     }
 
@@ -368,7 +368,7 @@ fn connection_error(target: Target, error: &io::Error) -> AdminError {
 }
 
 /// The pauses between the attempts of one operation.
-pub(crate) struct Backoff {
+pub struct Backoff {
     retry_for: Duration,
     /// The period starts here, so that a request that timed out is retried too.
     first_failure: Option<Instant>,
@@ -377,7 +377,7 @@ pub(crate) struct Backoff {
 
 impl Backoff {
     /// Pauses before the next attempt, or returns the error if it is permanent or the time is up.
-    pub(crate) async fn after(&mut self, error: AdminError) -> Result<()> {
+    pub async fn after(&mut self, error: AdminError) -> Result<()> {
         if !error.is_transient() || self.first_failure.get_or_insert_with(Instant::now).elapsed() >= self.retry_for {
             return Err(error);
         }

@@ -14,7 +14,7 @@ use super::error::on_topic;
 use super::topics::Topic;
 use super::{Admin, Result, Target, check, single};
 
-pub(crate) const MAX_TOPICS_PER_REQUEST: usize = 500;
+pub const MAX_TOPICS_PER_REQUEST: usize = 500;
 
 #[derive(Debug, Clone)]
 pub enum Resource {
@@ -31,7 +31,7 @@ pub struct ConfigEntry {
     pub value: Option<String>,
     /// Where the value is set: `topic`, `group`, `broker`, `cluster`, `static` or `default`.
     pub source: &'static str,
-    pub(crate) read_only: bool,
+    pub read_only: bool,
     pub sensitive: bool,
 }
 
@@ -81,7 +81,7 @@ impl Resource {
 }
 
 /// Builds a request for `keys`, or for all keys if that is empty.
-pub(crate) fn describe_request(resources: &[Resource], keys: &[&str]) -> DescribeConfigsRequest {
+pub fn describe_request(resources: &[Resource], keys: &[&str]) -> DescribeConfigsRequest {
     let resources = resources.iter().map(Resource::to_wire).map(|(resource_type, resource_name)| {
         let configuration_keys = (!keys.is_empty()).then(|| keys.iter().map(|key| (*key).into()).collect());
         DescribeConfigsResource { resource_type, resource_name, configuration_keys }
@@ -89,7 +89,7 @@ pub(crate) fn describe_request(resources: &[Resource], keys: &[&str]) -> Describ
     DescribeConfigsRequest { resources: resources.collect(), ..Default::default() }
 }
 
-pub(crate) fn entries(result: &DescribeConfigsResult) -> Result<Vec<ConfigEntry>> {
+pub fn entries(result: &DescribeConfigsResult) -> Result<Vec<ConfigEntry>> {
     check(result.error_code, result.error_message.as_deref()).map_err(on_topic("DescribeConfigs"))?;
     let entries = result.configs.iter().map(|config| ConfigEntry {
         name: config.name.to_string(),

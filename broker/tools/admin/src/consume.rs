@@ -25,8 +25,9 @@ use super::error::check_fetched;
 use super::offsets::Position;
 use super::{Admin, AdminError, ErrorKind, Result, check};
 pub use sweep::{BatchSizes, Sweep};
+pub use uncommitted::AbortedTransactions;
+pub(crate) use uncommitted::Outcomes;
 pub use uncommitted::Uncommitted;
-pub(crate) use uncommitted::{AbortedTransactions, Outcomes};
 
 /// The most that one fetch requests from one broker. A larger first batch is still returned.
 const MAX_FETCH_BYTES: usize = 4 << 20;

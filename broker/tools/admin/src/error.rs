@@ -2,6 +2,7 @@
 
 use std::fmt::{self, Display};
 
+use goatq_objects::ObjectError;
 use goatq_protocol::{ApiKey, ErrorCode};
 use serde::{Serialize, Serializer};
 
@@ -187,8 +188,14 @@ impl From<ErrorCode> for AdminError {
     }
 }
 
+impl From<ObjectError> for AdminError {
+    fn from(error: ObjectError) -> Self {
+        Self::new(ErrorKind::Failed, error.to_string())
+    }
+}
+
 /// Converts a response's error code into an error, with the broker's message if that adds to the code.
-pub(crate) fn check(code: i16, message: Option<&str>) -> Result<()> {
+pub fn check(code: i16, message: Option<&str>) -> Result<()> {
     let code = ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError);
     if code.is_none() {
         return Ok(());
@@ -225,7 +232,7 @@ pub(crate) fn on_topic(operation: &'static str) -> impl Fn(AdminError) -> AdminE
 }
 
 /// Checks a result for a partition that is in the metadata. A broker that does not know the partition is only behind.
-pub(crate) fn check_partition(topic: &str, partition: i32, code: i16, message: Option<&str>) -> Result<()> {
+pub fn check_partition(topic: &str, partition: i32, code: i16, message: Option<&str>) -> Result<()> {
     check(code, message).map_err(|mut error| {
         if error.code == Some(ErrorCode::UnknownTopicOrPartition) {
             error.kind = ErrorKind::Failed;
@@ -235,7 +242,7 @@ pub(crate) fn check_partition(topic: &str, partition: i32, code: i16, message: O
 }
 
 /// Like [`check_partition`], for a fetch at `offset`.
-pub(crate) fn check_fetched(topic: &str, partition: i32, offset: i64, code: i16) -> Result<()> {
+pub fn check_fetched(topic: &str, partition: i32, offset: i64, code: i16) -> Result<()> {
     check_partition(topic, partition, code, None).map_err(|mut error| {
         if matches!(error.code, Some(ErrorCode::KafkaStorageError | ErrorCode::CorruptMessage)) {
             error.message = format!(

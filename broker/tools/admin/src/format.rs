@@ -29,7 +29,7 @@ impl Admin {
     }
 
     /// Tells goatQ from Kafka by its format feature. Kafka before 2.4 lacks the version of ApiVersions with features.
-    pub(crate) async fn is_goatq(&self) -> Result<bool> {
+    pub async fn is_goatq(&self) -> Result<bool> {
         let request = ApiVersionsRequest::default();
         let apis = self.call(Target::Any, &request, 0, |it| check(it.error_code, None).map(|()| it.api_keys)).await?;
         let has_features = apis.iter().any(|api| api.api_key == ApiKey::ApiVersions.code() && api.max_version >= 3);

@@ -35,7 +35,7 @@ pub struct GroupListing {
     pub name: String,
     #[serde(rename = "type")]
     pub group_type: GroupType,
-    pub(crate) protocol_type: String,
+    pub protocol_type: String,
     pub state: String,
     pub coordinator: i32,
 }
@@ -139,7 +139,7 @@ impl Admin {
 
     /// Like [`Self::list_groups`], but fails unless the list is complete. ListGroups silently leaves out a partition of
     /// `__consumer_offsets` that has no leader or is changing it.
-    pub(crate) async fn all_groups(&self) -> Result<Vec<GroupListing>> {
+    pub async fn all_groups(&self) -> Result<Vec<GroupListing>> {
         let leaders = self.offsets_leaders().await?;
         let brokers = leaders.iter().copied().chain(self.cluster().await?.live_brokers()).collect::<BTreeSet<_>>();
         let listings = self.listings(brokers.into_iter().collect()).await?;

@@ -7,7 +7,6 @@ pub mod access;
 pub mod access_keys;
 pub mod acls;
 pub mod backlog;
-pub mod backup;
 mod client;
 pub mod cluster;
 pub mod configs;
@@ -48,6 +47,7 @@ pub mod users;
 pub mod worker;
 
 pub use client::Admin;
+pub use client::Backoff;
 pub use client::Connection;
 pub use client::Connector;
 pub(crate) use client::TIMEOUT_MS;
@@ -55,7 +55,7 @@ pub use client::Target;
 pub use error::AdminError;
 pub use error::ErrorKind;
 pub use error::Result;
-pub(crate) use error::check;
+pub use error::{check, check_fetched, check_partition};
 
 /// Converts Kafka's -1 for "unknown" to `None`.
 fn known(number: i64) -> Option<i64> {
@@ -63,7 +63,7 @@ fn known(number: i64) -> Option<i64> {
 }
 
 /// Returns the result for the only item of a request.
-fn single<T>(results: Vec<T>) -> Result<T> {
+pub fn single<T>(results: Vec<T>) -> Result<T> {
     results.into_iter().next().ok_or_else(|| AdminError::new(ErrorKind::Failed, "the broker's response has no result"))
 }
 

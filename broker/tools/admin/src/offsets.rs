@@ -27,7 +27,7 @@ pub enum Position {
 
 /// The offsets that leaders returned, and one of the errors for the rest.
 #[derive(Debug, Default)]
-pub(crate) struct Offsets {
+pub struct Offsets {
     found: BTreeMap<String, BTreeMap<i32, i64>>,
     error: Option<AdminError>,
 }
@@ -35,7 +35,7 @@ pub(crate) struct Offsets {
 /// A position in one partition, within the bounds of its log.
 #[derive(Debug)]
 pub struct Located {
-    pub(crate) topic: String,
+    pub topic: String,
     pub partition: i32,
     pub start: i64,
     pub end: i64,
@@ -43,7 +43,7 @@ pub struct Located {
 }
 
 impl Offsets {
-    pub(crate) fn get(&self, topic: &str, partition: i32) -> Option<i64> {
+    pub fn get(&self, topic: &str, partition: i32) -> Option<i64> {
         self.found.get(topic)?.get(&partition).copied()
     }
 
@@ -52,7 +52,7 @@ impl Offsets {
     }
 }
 
-pub(crate) fn request(topics: BTreeMap<&str, Vec<i32>>, timestamp: i64, read_committed: bool) -> ListOffsetsRequest {
+pub fn request(topics: BTreeMap<&str, Vec<i32>>, timestamp: i64, read_committed: bool) -> ListOffsetsRequest {
     let partition = |partition_index| ListOffsetsPartition { partition_index, timestamp, ..Default::default() };
     let topics = topics.into_iter().map(|(name, indexes)| ListOffsetsTopic {
         name: name.into(),
@@ -85,7 +85,7 @@ impl Admin {
     }
 
     /// Returns the start and end offsets of the partitions whose leaders respond.
-    pub(crate) async fn log_bounds(&self, topics: &[Topic], read_committed: bool) -> (Offsets, Offsets) {
+    pub async fn log_bounds(&self, topics: &[Topic], read_committed: bool) -> (Offsets, Offsets) {
         tokio::join!(
             self.list_offsets(topics, EARLIEST_TIMESTAMP, read_committed),
             self.list_offsets(topics, LATEST_TIMESTAMP, read_committed)

@@ -48,7 +48,7 @@ pub struct OffsetChange {
     pub from: Option<i64>,
     pub to: i64,
     #[serde(skip)]
-    pub(crate) metadata: Option<String>,
+    pub metadata: Option<String>,
 }
 
 fn by_topic(changes: &[OffsetChange]) -> impl Iterator<Item = &[OffsetChange]> {

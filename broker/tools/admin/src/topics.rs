@@ -128,7 +128,7 @@ impl Topic {
         })
     }
 
-    pub(crate) fn leader(&self, index: i32) -> Result<i32> {
+    pub fn leader(&self, index: i32) -> Result<i32> {
         self.partition(index)?.leader.ok_or_else(|| no_leader(&self.name, index))
     }
 
@@ -171,7 +171,7 @@ pub(crate) fn partition_sizes(dirs: &[LogDir]) -> BTreeMap<(&str, i32), u64> {
 
 impl Admin {
     /// Sends one Metadata request and returns a result per topic, sorted by name.
-    pub(crate) async fn metadata(&self, names: Option<&[String]>, auto_create: bool) -> Result<Vec<Result<Topic>>> {
+    pub async fn metadata(&self, names: Option<&[String]>, auto_create: bool) -> Result<Vec<Result<Topic>>> {
         let named = |name: &String| MetadataRequestTopic { name: Some(name.as_str().into()), ..Default::default() };
         let topics = names.map(|names| names.iter().map(named).collect());
         let request = MetadataRequest { topics, allow_auto_topic_creation: auto_create, ..Default::default() };

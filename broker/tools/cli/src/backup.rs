@@ -16,12 +16,12 @@ use super::exit::{success_if, usage};
 use super::parse;
 use super::progress::Progress;
 use super::table::{Table, count, escape, size};
-use goatq_admin::backup::create::CreateOptions;
-use goatq_admin::backup::prune::{PruneOptions, SWEEP_LIMIT};
-use goatq_admin::backup::repository::Repository;
-use goatq_admin::backup::restore::RestoreOptions;
-use goatq_admin::backup::{Meter, Part, Selection};
 use goatq_admin::{Admin, AdminError, ErrorKind};
+use goatq_backup::create::{CreateOptions, create_backup};
+use goatq_backup::prune::{PruneOptions, SWEEP_LIMIT};
+use goatq_backup::repository::Repository;
+use goatq_backup::restore::{RestoreOptions, restore_backup};
+use goatq_backup::{Meter, Part, Selection};
 
 #[derive(Debug, Args)]
 pub struct Backup {
@@ -252,7 +252,7 @@ async fn create(admin: &Admin, client: &ClientArgs, arguments: &CreateArgs) -> a
     let options = CreateOptions { selection, full: *full, parallel: store.parallel, location, planted: None };
     let bucket = Bucket::open(&settings)?;
     let created =
-        with_progress("backing up", async |meter| admin.create_backup(&bucket, &options, meter).await).await?;
+        with_progress("backing up", async |meter| create_backup(admin, &bucket, &options, meter).await).await?;
     client.finish(&created, || {
         let backup = &created.backup;
         let copied = size(created.copied_bytes);
@@ -284,7 +284,7 @@ async fn restore(admin: &Admin, client: &ClientArgs, arguments: &RestoreArgs) ->
     };
     let source = arguments.source.repository(client, options.backup.as_deref()).await?;
     let restored =
-        with_progress("restoring", async |meter| admin.restore_backup(&source, &options, meter).await).await?;
+        with_progress("restoring", async |meter| restore_backup(admin, &source, &options, meter).await).await?;
     client.finish(&restored, || {
         let topics = count(restored.topics.len(), "topic");
         let groups = count(restored.groups.len(), "group");

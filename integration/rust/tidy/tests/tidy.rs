@@ -71,10 +71,11 @@ const BROKER_CRATES: &[(&str, &[&str])] = &[
     ("mirror", &["queues", "registry"]),
     ("node", &["mirror"]),
     ("api", &["node"]),
-    ("admin", &["net", "rpc", "registry"]),
+    ("admin", &["net", "rpc", "schema"]),
+    ("backup", &["admin", "registry"]),
     ("sqs", &["api"]),
     ("filter", &["admin"]),
-    ("cli", &["filter"]),
+    ("cli", &["filter", "backup"]),
     ("broker", &["sqs", "cli", "commit"]),
 ];
 /// The folders of `broker/` that hold those crates.
@@ -120,7 +121,7 @@ const PURE: &[&str] = &[
     "broker/features/queues/src/scheduler",
     "broker/features/mirror/src/boundary.rs",
     "broker/features/mirror/src/cursor.rs",
-    "broker/tools/admin/src/backup/cut.rs",
+    "broker/tools/backup/src/cut.rs",
     "broker/core/partition/src/validate.rs",
     "broker/core/partition/src/queue/message_ids.rs",
     "broker/core/cluster/src/probes/targets.rs",

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::Bytes;
-use goatq_admin::backup::simulated::BackupCommand;
+use goatq_backup::simulated::BackupCommand;
 use goatq_protocol::message::delete_records::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
 use goatq_protocol::record::{BatchOptions, split};
 use goatq_storage::io::Disk;

@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use goatq_admin::backup::simulated::BackupCommand;
+use goatq_backup::simulated::BackupCommand;
 use goatq_metadata::planted::Planted;
 use goatq_net::transport::{Network, Transport};
 use rand::rngs::StdRng;

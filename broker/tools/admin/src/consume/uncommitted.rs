@@ -67,21 +67,21 @@ impl Serialize for Uncommitted {
 }
 
 /// Follows the aborted transactions of a `read_committed` fetch through its batches.
-pub(crate) struct AbortedTransactions {
+pub struct AbortedTransactions {
     /// The next one is last.
     upcoming: Vec<AbortedTransaction>,
     producers: BTreeSet<i64>,
 }
 
 impl AbortedTransactions {
-    pub(crate) fn new(listed: Option<Vec<AbortedTransaction>>) -> Self {
+    pub fn new(listed: Option<Vec<AbortedTransaction>>) -> Self {
         let mut upcoming = listed.unwrap_or_default();
         upcoming.sort_by_key(|transaction| Reverse(transaction.first_offset));
         Self { upcoming, producers: BTreeSet::new() }
     }
 
     /// Takes each batch in turn, and returns whether it has aborted records.
-    pub(crate) fn pass(&mut self, header: &BatchHeader) -> bool {
+    pub fn pass(&mut self, header: &BatchHeader) -> bool {
         while let Some(begun) = self.upcoming.pop_if(|transaction| transaction.first_offset <= header.last_offset()) {
             self.producers.insert(begun.producer_id);
         }

@@ -14,7 +14,7 @@ use crate::error::on_topic;
 use crate::{Admin, Result, Target, check, known, single};
 
 impl Admin {
-    pub(crate) async fn committed(
+    pub async fn committed(
         &self,
         coordinator: Target,
         group_type: GroupType,

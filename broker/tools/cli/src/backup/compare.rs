@@ -13,7 +13,7 @@ use crate::connect::ClientArgs;
 use crate::exit::{RISKS_FOUND, usage};
 use crate::table::{Table, count};
 use goatq_admin::Admin;
-use goatq_admin::backup::compare::{CompareOptions, Comparison, Difference, Side, compare, compare_with_kafka};
+use goatq_backup::compare::{CompareOptions, Comparison, Difference, Side, compare, compare_with_kafka};
 
 /// How many skipped items the text names for each reason.
 const MAX_NAMES: usize = 5;

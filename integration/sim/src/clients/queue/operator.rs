@@ -66,7 +66,7 @@ impl QueueLoad {
             sleep(POLL).await;
         }
         let mut full = false;
-        let create = async |command: goatq_admin::backup::simulated::BackupCommand| {
+        let create = async |command: goatq_backup::simulated::BackupCommand| {
             let verified = command.create(self.topic, full).await?;
             full = verified.is_none();
             Ok(verified.ok_or("the verification failed")?)

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use goatq_admin::backup::simulated::BackupCommand;
+use goatq_backup::simulated::BackupCommand;
 use rand::RngExt;
 use rand::seq::IndexedRandom;
 use tokio::time::{sleep, timeout};

@@ -8,6 +8,7 @@ const LOGGERS: &[(&str, &str)] = &[
     ("goatq_admin", "goatq_broker::admin"),
     ("goatq_api", "goatq_broker::api"),
     ("goatq_auth", "goatq_broker::security"),
+    ("goatq_backup", "goatq_broker::admin::backup"),
     ("goatq_cli", "goatq_broker::cli"),
     ("goatq_cluster::auto_create", "goatq_broker::cluster::auto_create"),
     ("goatq_cluster::confirmations", "goatq_broker::cluster::pauses"),
