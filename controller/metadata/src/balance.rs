@@ -42,8 +42,8 @@ mod tests;
 pub use leader_racks::{LEADER_RACK, LeaderRacks};
 pub use schedule::{BalanceSchedule, DueWork};
 pub(crate) use settings::drained;
-pub use settings::in_maintenance;
 pub use settings::{BalanceMode, BalanceSettings, DRAIN, MAINTENANCE};
+pub use settings::{in_maintenance, takes_consumers};
 
 use safeguards::{Hold, Safeguards};
 use state::State;
@@ -161,6 +161,8 @@ impl Load {
 pub enum Goals {
     /// Only move replicas off lost and drained brokers.
     Repair,
+    /// Also put a replica in the topic's leader rack first, where that moves no data.
+    LeaderRacks,
     /// Also balance racks, replicas, bytes and leaders.
     Even,
 }
@@ -322,9 +324,12 @@ pub fn plan_safely(
 
 fn pursue(state: &mut State<'_>, goals: Goals) {
     repair::evacuate_brokers(state);
+    if goals == Goals::LeaderRacks {
+        leader_racks::move_leaders(state, goals);
+    }
     if goals == Goals::Even {
         state.when_steady(repair::spread_over_racks);
-        leader_racks::move_leaders(state);
+        leader_racks::move_leaders(state, goals);
         state.when_steady(rebalance::replicas);
         state.when_steady(rebalance::bytes);
         state.when_steady(rebalance::leaders);

@@ -6,7 +6,7 @@
 //!
 //! Followers read up to the log end offset, and their fetch offset acknowledges everything below it. A follower fetch
 //! from a broker that is not a replica is rejected. Consumers may read from a follower, up to the follower's high
-//! watermark. With `replica.selector.class`, the leader redirects them to a replica in their rack (KIP-392).
+//! watermark. The leader redirects them to a replica in their [`rack`] (KIP-392), which may send them back.
 //!
 //! Unlike Kafka, the broker hides [`empty_batches`] from some consumers.
 
@@ -20,7 +20,6 @@ mod response;
 
 use std::time::Duration;
 
-use bytestring::ByteString;
 use goatq_auth::quotas::QuotaType;
 use goatq_cluster::replica::in_sync::LAG_CHECKS;
 use goatq_metadata::image::AclOperation;
@@ -92,7 +91,7 @@ pub(super) async fn serve(cx: &RequestContext, request: FetchRequest, syncing: &
         any_replica: replica_id < 0 && cx.api_version >= RACK_ID_VERSION,
     };
     let now = cx.node.clock.monotonic();
-    let rack = client_rack(cx, params, &request);
+    let rack = (params.any_replica && !request.rack_id.is_empty()).then(|| request.rack_id.clone());
     let report = params.follower.map(|_| FollowerReport::new(&request, syncing)).unwrap_or_default();
     if params.follower.is_some() {
         // Keeps the followers of idle partitions from appearing to lag when the next record arrives.
@@ -139,6 +138,7 @@ async fn collect(
 ) -> (Vec<(SessionPartition, PartitionResult)>, Option<Charge>) {
     loop {
         operation.wait_for_min_bytes().await;
+        operation.delay_return_to_leader().await;
         operation.refresh_high_watermarks();
         // Other connections may have used up the quota during the wait.
         if quota_bytes() == 0 {
@@ -150,13 +150,6 @@ async fn collect(
         }
         tokio::task::yield_now().await;
     }
-}
-
-/// Returns the consumer's rack if rack-aware replica selection applies to this request.
-fn client_rack(cx: &RequestContext, params: FetchParams, request: &FetchRequest) -> Option<ByteString> {
-    let is_rack_aware =
-        params.any_replica && !request.rack_id.is_empty() && cx.node.config.current().replication.rack_aware;
-    is_rack_aware.then(|| request.rack_id.clone())
 }
 
 fn isolation(replica_id: i32, level: i8) -> Isolation {

@@ -9,6 +9,7 @@ pub mod directories;
 mod disk;
 mod error;
 pub mod fetch;
+mod follower_reads;
 mod holds;
 mod inherited_batches;
 mod leading;

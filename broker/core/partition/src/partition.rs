@@ -154,6 +154,10 @@ pub struct Partition {
     pub(crate) adding_local_replica: AtomicBool,
     /// Whether a consumer has fetched from this follower in the current leader epoch.
     pub(crate) has_follower_reads: AtomicBool,
+    /// Whether this replica is in the ISR, on a broker that neither stops nor is in maintenance.
+    pub(crate) takes_consumers: AtomicBool,
+    /// The broker from which this follower fails to fetch.
+    pub(crate) lost_leader: AtomicI32,
     /// On a follower, the last high watermark received from the leader.
     pub(crate) leaders_high_watermark: AtomicI64,
     /// Advanced only on a leader that has followers.
@@ -222,6 +226,8 @@ impl Partition {
             reassigning: AtomicBool::new(false),
             adding_local_replica: AtomicBool::new(false),
             has_follower_reads: AtomicBool::new(false),
+            takes_consumers: AtomicBool::new(true),
+            lost_leader: AtomicI32::new(crate::follower_reads::NO_LOST_LEADER),
             leaders_high_watermark: AtomicI64::new(start),
             log_end: OffsetGate::new(start),
             durable: OffsetGate::new(start),

@@ -85,16 +85,6 @@ impl Partition {
         Some((FetchPosition { log_start: log.saved_start_offset(), ..position }, durable_end))
     }
 
-    /// Records that a consumer fetches from this follower.
-    pub fn record_follower_read(&self) {
-        self.has_follower_reads.store(true, Ordering::Relaxed);
-    }
-
-    /// Returns whether a consumer has fetched from this follower in the current leader epoch.
-    pub fn has_follower_reads(&self) -> bool {
-        self.has_follower_reads.load(Ordering::Relaxed)
-    }
-
     /// Returns whether this follower has records, possibly from an earlier leader, that are not durable yet.
     pub fn has_undurable(&self) -> bool {
         let log = self.log();

@@ -293,7 +293,8 @@ pub struct ReplicationConfig {
     /// `replica.high.watermark.checkpoint.interval.ms`.
     pub checkpoint_interval: Duration,
     /// Whether `replica.selector.class` is `RackAwareReplicaSelector`, so consumers fetch from their own rack.
-    pub rack_aware: bool,
+    /// `None` leaves that to the format level.
+    pub rack_aware: Option<bool>,
     /// `leader.replication.throttled.rate` and its sampling windows.
     pub leader_throttle: ThrottleConfig,
     /// `follower.replication.throttled.rate` and its sampling windows.

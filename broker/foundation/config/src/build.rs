@@ -109,7 +109,10 @@ impl<'a> ConfigBuilder<'a> {
                 checkpoint_interval: self
                     .ms("replica.high.watermark.checkpoint.interval.ms")?
                     .max(Duration::from_millis(100)),
-                rack_aware: self.text("replica.selector.class").as_deref() == Some(RACK_AWARE_SELECTOR),
+                rack_aware: self
+                    .text("replica.selector.class")
+                    .filter(|class| !class.is_empty())
+                    .map(|class| class == RACK_AWARE_SELECTOR),
                 leader_throttle: self.replication_throttle("leader.replication.throttled.rate")?,
                 follower_throttle: self.replication_throttle("follower.replication.throttled.rate")?,
                 move_throttle: self.throttle(

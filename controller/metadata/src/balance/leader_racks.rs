@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use bytestring::ByteString;
 
-use super::{Load, Reason, ReplicaChange, state::State};
+use super::{Goals, Load, Reason, ReplicaChange, state::State};
 use crate::image::{ConfigKind, ConfigsImage};
 
 /// The topic config key that names the rack.
@@ -33,6 +33,10 @@ impl LeaderRacks {
             .collect()
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     pub(super) fn get(&self, topic: &str) -> Option<&str> {
         self.0.get(topic).map(String::as_str)
     }
@@ -53,8 +57,8 @@ impl LeaderRacks {
     }
 }
 
-/// Puts a replica in the leader rack first. A partition without one moves its first replica there.
-pub(super) fn move_leaders(state: &mut State<'_>) {
+/// Puts a replica in the leader rack first. For [`Goals::Even`], a partition without one moves its first replica there.
+pub(super) fn move_leaders(state: &mut State<'_>, goals: Goals) {
     let members = state.members();
     for index in 0..state.replicas.len() {
         let Some(&first) = state.replicas[index].first() else { continue };
@@ -68,7 +72,9 @@ pub(super) fn move_leaders(state: &mut State<'_>) {
             if let Some(to) = candidates.filter(|id| state.can_lead(*id, index)).min_by_key(load) {
                 state.set_preferred_leader(index, to, Reason::Racks);
             }
-        } else if let Some(to) = candidates.filter(|to| state.may_move(index, first, *to)).min_by_key(load) {
+        } else if goals == Goals::Even
+            && let Some(to) = candidates.filter(|to| state.may_move(index, first, *to)).min_by_key(load)
+        {
             state.replace_replica(index, first, to, Reason::Racks);
         }
     }

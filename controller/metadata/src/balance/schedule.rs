@@ -87,10 +87,11 @@ impl BalanceSchedule {
         let goals = match settings.mode {
             BalanceMode::Off => None,
             BalanceMode::Even if self.rebalancing => Some(Goals::Even),
+            BalanceMode::Repair if self.rebalancing && !self.leader_racks.is_empty() => Some(Goals::LeaderRacks),
             BalanceMode::Even | BalanceMode::Repair => repair.then_some(Goals::Repair),
         };
         let idle = self.idle_at.as_ref().is_some_and(|(at, known)| *at == image.changed_index && *known == lost);
-        self.working = goals.is_some_and(|goals| goals == Goals::Even || !idle);
+        self.working = goals.is_some_and(|goals| goals != Goals::Repair || !idle);
         self.lost.clone_from(&lost);
         let goals = goals.filter(|_| now >= self.next_plan && self.working);
         DueWork { lost, goals, leaders }

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, str::FromStr, time::Duration};
 
-use crate::image::{ConfigResource, ConfigsImage};
+use crate::image::{ConfigResource, ConfigsImage, MetadataImage};
 
 /// The dynamic cluster-wide config key that lists the ids of brokers to drain.
 pub const DRAIN: &str = "balancer.drain";
@@ -15,7 +15,7 @@ pub const MAINTENANCE: &str = "balancer.maintenance";
 pub enum BalanceMode {
     /// Nothing.
     Off,
-    /// Replaces the replicas of lost brokers and empties drained brokers.
+    /// Replaces the replicas of lost brokers, empties drained brokers, and reorders replicas for their leader rack.
     Repair,
     /// Also keeps the brokers balanced.
     #[default]
@@ -99,6 +99,11 @@ pub(crate) fn drained(configs: &ConfigsImage) -> BTreeSet<i32> {
 /// down.
 pub fn in_maintenance(configs: &ConfigsImage) -> BTreeSet<i32> {
     broker_ids(configs, MAINTENANCE)
+}
+
+/// Returns whether consumers may be sent to a broker's followers: it is neither fenced, stopping nor in maintenance.
+pub fn takes_consumers(image: &MetadataImage, broker: i32) -> bool {
+    image.brokers.may_lead(broker) && !in_maintenance(&image.configs).contains(&broker)
 }
 
 fn broker_ids(configs: &ConfigsImage, key: &str) -> BTreeSet<i32> {

@@ -417,6 +417,19 @@ fn the_replicas_of_a_lost_broker_share_the_free_space_of_the_others() {
     assert_eq!(plan(&load, Goals::Repair, &Limits::default()).changes, []);
 }
 
+#[test]
+fn leader_racks_alone_move_no_data() {
+    let partitions = vec![partition("t", 0, &[1, 2], 0), partition("t", 1, &[1], 0), partition("u", 0, &[1, 2], 0)];
+    let load = load(&[Some(1), Some(2)], partitions);
+    let racks = LeaderRacks::from_iter([("t".to_owned(), "rack-2".to_owned())]);
+    let targets = |goals| {
+        let changes = plan_with_racks(&load, &racks, goals, &Limits::default()).changes;
+        Vec::from_iter(changes.into_iter().map(|change| (change.partition, change.to)))
+    };
+    assert_eq!(targets(Goals::Repair), []);
+    assert_eq!(targets(Goals::LeaderRacks), [(0, vec![2, 1])]);
+}
+
 proptest! {
     #[test]
     fn leaders_end_in_their_rack_and_balancing_converges(mut load in clusters()) {

@@ -21,7 +21,7 @@ use super::super::RequestContext;
 use super::empty_batches::{EmptyBatchFilter, ReadStart};
 use super::follower::FollowerReport;
 use super::memory::FetchMemory;
-use super::rack::select_replica;
+use super::rack::{RETURN_DELAY, preferred_replica};
 use super::response::PartitionResult;
 use crate::common::partition_error::{leader_code, not_hosted_code, read_code, report_read_error};
 
@@ -72,8 +72,10 @@ pub(super) struct Target {
     /// The result of the latest read.
     pub(super) read: Result<PartitionRead, ErrorCode>,
     pub(super) diverging: Option<EpochEndOffset>,
-    /// The follower to redirect the consumer to.
+    /// The replica to redirect the consumer to.
     pub(super) preferred_replica: Option<i32>,
+    /// Whether the latest read was for a consumer with a rack.
+    has_rack: bool,
     /// The last read found nothing, and the watch has not fired since.
     idle: bool,
     /// The offset that this request has acknowledged to the leader.
@@ -96,7 +98,7 @@ pub(super) struct FetchOperation<'a> {
     idle_count: usize,
     /// Consumed by the first poll.
     arrival: Option<FollowerArrival>,
-    /// The consumer's rack, if rack-aware replica selection applies.
+    /// The consumer's `client.rack`.
     rack: Option<ByteString>,
     pub(super) report: FollowerReport,
     pub(super) filter: Option<EmptyBatchFilter>,
@@ -173,6 +175,16 @@ impl<'a> FetchOperation<'a> {
                 Watched::Placed => done |= !self.wait_for_wakeup().await,
             }
             done |= !self.process_wakeups();
+        }
+    }
+
+    /// Waits if this follower sends the consumer back.
+    pub(super) async fn delay_return_to_leader(&self) {
+        let is_sent_back = |target: &Target| {
+            target.preferred_replica.is_some() && target.partition.as_ref().is_ok_and(|it| !it.is_leader())
+        };
+        if self.rack.is_some() && self.targets.iter().any(is_sent_back) {
+            tokio::time::sleep_until(self.started + RETURN_DELAY).await;
         }
     }
 
@@ -277,7 +289,8 @@ impl<'a> FetchOperation<'a> {
             target.preferred_replica = None;
             let position = &target.requested.position;
             if let Some(rack) = &self.rack {
-                target.preferred_replica = preferred_replica(self.cx, partition, position, rack);
+                target.has_rack = true;
+                target.preferred_replica = preferred_replica(self.cx, partition, position.fetch_offset, rack);
             }
             // Redirected consumers get no records, nor do followers that decline them or are throttled.
             let skip_records = target.preferred_replica.is_some()
@@ -358,6 +371,7 @@ fn targets(cx: &RequestContext, is_follower: bool, requested: Vec<SessionPartiti
         read: Err(ErrorCode::None),
         diverging: None,
         preferred_replica: None,
+        has_rack: false,
         idle: false,
         acknowledged: None,
     };
@@ -383,7 +397,10 @@ impl Target {
         let partition = self.partition.as_ref().ok()?;
         let readable_end = self.readable_end(isolation)?;
         let goal = readable_end.max(self.requested.position.fetch_offset).saturating_add(1);
-        Some(watch.register(self.requested.turn, gate(partition, isolation), goal, memory.purgatory))
+        let watched = watch.register(self.requested.turn, gate(partition, isolation), goal, memory.purgatory);
+        // In this order, because the watch misses a nudge that has come since the read.
+        let must_return = self.has_rack && partition.leader_to_return_to().is_some();
+        Some(if must_return { Watched::Reached } else { watched })
     }
 
     /// Returns whether there was nothing to read, regardless of size limits.
@@ -475,22 +492,6 @@ fn check_and_read(
             Err(code)
         }
     }
-}
-
-/// Returns the follower to redirect a consumer in `rack` to, if any.
-fn preferred_replica(cx: &RequestContext, partition: &Partition, position: &Position, rack: &str) -> Option<i32> {
-    if !partition.is_leader() {
-        return None;
-    }
-    let image = cx.node.image();
-    let reachable = |node: i32| {
-        let broker = image.brokers.get(node).filter(|broker| !broker.fenced)?;
-        broker.endpoint(&cx.connection.listener).map(|_| &**broker)
-    };
-    let mut followers = partition.readable_followers(position.fetch_offset);
-    followers.retain(|follower| reachable(follower.node).is_some());
-    let rack_of = |node: i32| image.brokers.get(node)?.rack.as_deref();
-    select_replica(rack, cx.node.id, &followers, rack_of)
 }
 
 /// Records a follower's fetch position on the leader, once its log is known not to diverge. Returns the acknowledged

@@ -27,7 +27,7 @@ pub(super) struct PartitionResult {
     pub(super) last_stable_offset: i64,
     pub(super) log_start_offset: i64,
     pub(super) diverging: Option<EpochEndOffset>,
-    /// The follower the consumer should fetch from instead.
+    /// The replica the consumer should fetch from instead.
     pub(super) preferred_replica: Option<i32>,
     /// `Some` for `read_committed` consumers.
     pub(super) aborted: Option<Vec<AbortedTxn>>,

@@ -19,6 +19,7 @@ use goatq_config::layers::Dynamic;
 use goatq_config::queue::TopicQueue;
 use goatq_config::schemas::SchemaValidation;
 use goatq_config::{LiveConfig, TopicConfig};
+use goatq_metadata::balance::takes_consumers;
 use goatq_metadata::decide::directories::PlacedReplica;
 use goatq_metadata::decide::log_starts::LogStart;
 use goatq_metadata::decide::mirrors::reversal::Rewind;
@@ -259,6 +260,9 @@ impl Parts {
         if steps.broker_config {
             self.configure_broker(image);
         }
+        if steps.consumers {
+            self.partitions.all().iter().for_each(|partition| self.admit_consumers(partition, image));
+        }
         let mut reconfigured = self.reconfigured(steps.broker_config, &steps.reconfigure, image);
         reconfigured.retain(|(partition, _)| self.wait_or_defer(partition));
         // Apply an increase of `min.insync.replicas` before the leader and ISR changes of the same image, and a
@@ -382,11 +386,23 @@ impl Parts {
         (0..count).filter_map(|index| partitions.get(index).cloned()).collect()
     }
 
+    /// Takes no lock, so that a replica whose disk hangs also sends its consumers back.
+    fn admit_consumers(&self, partition: &Partition, image: &MetadataImage) {
+        let node_id = self.context.node_id;
+        let assigned = image.topics.any_by_id(&partition.topic_id()).and_then(|it| it.partition(partition.index()));
+        let is_in_sync = assigned.is_some_and(|assigned| assigned.isr.contains(&node_id));
+        partition.set_takes_consumers(is_in_sync && takes_consumers(image, node_id));
+    }
+
     fn assign(&self, key: &PartitionKey, image: &MetadataImage) {
-        let partition = self.partitions.any_by_id(key.id, key.index).filter(|partition| self.wait_or_defer(partition));
+        let Some(partition) = self.partitions.any_by_id(key.id, key.index) else { return };
+        self.admit_consumers(&partition, image);
+        if !self.wait_or_defer(&partition) {
+            return;
+        }
         let topic = image.topics.any_by_id(&key.id);
         let assigned = topic.and_then(|topic| topic.partition(key.index));
-        if let (Some(partition), Some(assigned)) = (partition, assigned) {
+        if let Some(assigned) = assigned {
             // A log that opens late may have been elected before the controller has its loss report.
             let is_elected = assigned.leader == self.context.node_id && !partition.is_leader();
             if is_elected && assigned.replicas.len() > 1 && partition.log().loss().is_some() {

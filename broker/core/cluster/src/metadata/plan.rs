@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use bytestring::ByteString;
 use goatq_config::queue::kept_letters;
+use goatq_metadata::balance::takes_consumers;
 use goatq_metadata::decide::settings::SETTINGS;
 use goatq_metadata::image::{ConfigKind, MetadataDelta, MetadataImage, TopicChange};
 use goatq_protocol::Uuid;
@@ -28,6 +29,8 @@ pub(crate) struct Plan {
     pub(crate) quotas: bool,
     /// Whether ACLs changed.
     pub(crate) acls: bool,
+    /// Whether this broker's followers begin or cease to take consumers.
+    pub(crate) consumers: bool,
     /// Partitions that are not this node's any more: to be closed, their logs deleted or quarantined.
     pub(crate) remove: Vec<PartitionKey>,
     /// Partitions that stay on this node while their topic is hidden or undeleted, under their old name.
@@ -47,6 +50,7 @@ pub(crate) fn plan(before: &MetadataImage, after: &MetadataImage, node_id: i32) 
     let delta = MetadataDelta::between(before, after);
     let mut plan = Plan { acls: delta.acls || delta.features, ..Plan::default() };
     plan.broker_config = SETTINGS.iter().any(|setting| setting.stored(before) != setting.stored(after));
+    plan.consumers = takes_consumers(before, node_id) != takes_consumers(after, node_id);
     plan.manifests = before.topics.remote_logs().changed(after.topics.remote_logs());
     for change in &delta.topics {
         plan_topic(&mut plan, change, node_id);

@@ -13,6 +13,7 @@
 
 mod active;
 pub mod assignment;
+mod contact;
 mod declining;
 mod flow;
 mod response;
@@ -49,6 +50,7 @@ use crate::metadata::applied::AppliedMetadata;
 use crate::peers::{LeaderConnection, PeerError, Peers};
 use active::ActivePartitions;
 pub use assignment::ReplicaFetchers;
+use contact::LeaderContact;
 use flow::{BUSY_INTERVAL, Flow, partition_share};
 use response::Responses;
 use session::{FetchSession, SessionDelta};
@@ -172,6 +174,7 @@ impl LeaderFetcher {
         let mut backoff = ExponentialBackoff::new(INITIAL_BACKOFF, self.parts.config.max_backoff.max(INITIAL_BACKOFF));
         // A leader whose disk or link is full may need longer for every response.
         let mut timeout_factor = 1;
+        let mut contact = LeaderContact::new(self.leader);
         loop {
             match self.parts.peers.connect(self.leader).await {
                 Ok(mut connection) => {
@@ -182,6 +185,7 @@ impl LeaderFetcher {
                     let error = loop {
                         match self.round(connection.as_mut(), keep_until).await {
                             Ok(Round::Completed) => {
+                                contact.on_response();
                                 backoff.reset();
                                 timeout_factor = 1;
                             }
@@ -192,6 +196,7 @@ impl LeaderFetcher {
                     };
                     match error {
                         Some(error) => {
+                            contact.on_failure(self.partitions.borrow().clone());
                             if matches!(error, PeerError::Timeout) {
                                 timeout_factor = timeout_factor.saturating_mul(2);
                             }
@@ -201,6 +206,7 @@ impl LeaderFetcher {
                     }
                 }
                 Err(error) => {
+                    contact.on_failure(self.partitions.borrow().clone());
                     tracing::debug!(leader = self.leader, %error, "replica fetcher failed to connect to the leader; retrying")
                 }
             }

@@ -121,6 +121,8 @@ impl Effects {
 pub struct FollowerState {
     /// The broker.
     pub node: i32,
+    /// The start of its log, or -1 if it has not reported one.
+    pub log_start: i64,
     /// The end offset of the records that the follower has.
     pub end: i64,
     /// When the follower was last caught up, if ever.
@@ -199,7 +201,7 @@ impl Leader {
         let in_sync = self.followers.iter().filter(|(id, _)| self.isr().contains(id));
         in_sync.filter_map(move |(id, follower)| {
             let end = follower.received.filter(|end| *end >= offset)?;
-            Some(FollowerState { node: *id, end, caught_up: follower.caught_up })
+            Some(FollowerState { node: *id, log_start: follower.log_start, end, caught_up: follower.caught_up })
         })
     }
 

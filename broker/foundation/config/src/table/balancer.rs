@@ -14,8 +14,9 @@ keys! { pub(super) KEYS:
         "Ids of brokers in maintenance: they lead only partitions that have no other in-sync replica, and keep their \
          replicas however long they are down. Set by goatq cluster maintenance.";
     "balancer.mode" Text Some("even"), Medium Cluster OneOf(&["off", "repair", "even"]), Honoured
-        "Automatic reassignment by the active controller. repair: replace the replicas of lost brokers and drain \
-         the brokers in balancer.drain. even: also keep brokers balanced. off: disabled.";
+        "Automatic reassignment by the active controller. repair: replace the replicas of lost brokers, drain \
+         the brokers in balancer.drain, and reorder replicas for preferred.leader.rack. even: also keep brokers \
+         balanced. off: disabled.";
     "balancer.moves.per.broker" Int Some("10"), Low Cluster AtLeast(1), Honoured
         "Maximum number of replicas the balancer moves onto one broker concurrently.";
     "balancer.repair.delay.ms" Long Some("600000"), Medium Cluster AtLeast(0), Honoured

@@ -20,7 +20,7 @@ pub(super) async fn check(admin: &Admin, survey: &Survey) -> Result<Vec<Finding>
     }
     let goals = match value_of(&admin.configs(&Resource::Broker(serving[0])).await?, "balancer.mode") {
         None | Some(BalanceMode::Off) => return Ok(Vec::new()),
-        Some(BalanceMode::Repair) => Goals::Repair,
+        Some(BalanceMode::Repair) => Goals::LeaderRacks,
         Some(BalanceMode::Even) => Goals::Even,
     };
     let mut load = admin.load(&[]).await?;

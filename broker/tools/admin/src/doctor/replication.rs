@@ -20,14 +20,30 @@ fn matching(topic: &Topic, matches: impl Fn(&Partition) -> bool) -> Vec<String> 
     partitions.map(|partition| format!("{}-{}", topic.name, partition.partition)).collect()
 }
 
-pub(super) fn leader_racks(cluster: &Cluster, topics: &[(&Topic, Vec<ConfigEntry>)]) -> Option<Finding> {
-    let exists = |rack: &str| cluster.brokers.iter().any(|broker| broker.rack.as_deref() == Some(rack));
-    let unknown = topics.iter().filter_map(|(topic, entries)| {
-        let rack = value_of::<String>(entries, LEADER_RACK)?.trim().to_owned();
-        (!rack.is_empty() && !exists(&rack)).then(|| format!("{} ({rack})", topic.name))
-    });
+pub(super) fn leader_racks(cluster: &Cluster, topics: &[(&Topic, Vec<ConfigEntry>)]) -> Vec<Finding> {
+    let mut unknown = Vec::new();
+    let mut elsewhere = Vec::new();
+    for (topic, entries) in topics {
+        let rack = value_of::<String>(entries, LEADER_RACK).unwrap_or_default();
+        let rack = rack.trim();
+        if rack.is_empty() {
+            continue;
+        }
+        let brokers = cluster.brokers.iter().filter(|broker| broker.rack.as_deref() == Some(rack));
+        let ids = Vec::from_iter(brokers.map(|broker| broker.id));
+        if ids.is_empty() {
+            unknown.push(format!("{} ({rack})", topic.name));
+        } else {
+            elsewhere.extend(matching(topic, |it| it.replicas.first().is_some_and(|first| !ids.contains(first))));
+        }
+    }
     let remedy = format!("Set {LEADER_RACK} to a rack that `goatq cluster status` shows, or delete the config.");
-    Finding::new(Warning, "racks", "topics prefer a leader rack that has no broker", remedy).affecting(unknown)
+    let unknown = Finding::new(Warning, "racks", "topics prefer a leader rack that has no broker", remedy)
+        .affecting(unknown.iter());
+    let summary = format!("partitions have their preferred leader outside their topic's {LEADER_RACK}");
+    let remedy =
+        "Run `goatq cluster balance`. With balancer.mode=repair, the controller moves no replica into that rack.";
+    unknown.into_iter().chain(Finding::new(Warning, "racks", summary, remedy).affecting(elsewhere.iter())).collect()
 }
 
 pub(super) fn partitions(topics: &[Topic], moves: &[Reassignment]) -> Vec<Finding> {

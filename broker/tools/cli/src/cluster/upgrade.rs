@@ -15,7 +15,7 @@ use goatq_admin::Admin;
 use goatq_admin::acls::{Acl, AclFilter};
 
 /// What clients and operators notice of each level.
-const CHANGES: [(Gate, &str); 4] = [
+const CHANGES: [(Gate, &str); 5] = [
     (
         Gate::DerivedDefaults,
         "With three or more replicas, an unset min.insync.replicas becomes 2, and so does a minimum of 1 on an internal \
@@ -31,6 +31,12 @@ const CHANGES: [(Gate, &str); 4] = [
     (
         Gate::KeptDeadLetters,
         "Dead-letter topics keep their records until you trim them, unless they have their own retention.",
+    ),
+    (
+        Gate::RackReads,
+        "A consumer that sets client.rack reads from a replica in that rack, unless replica.selector.class is \
+         org.apache.kafka.common.replica.LeaderSelector. Quotas apply per broker, so a consumer that then reads from \
+         fewer brokers may get less.",
     ),
 ];
 

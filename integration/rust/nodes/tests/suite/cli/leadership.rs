@@ -121,6 +121,19 @@ fn leaders_stay_in_the_preferred_rack() {
 }
 
 #[test]
+fn repair_mode_reorders_replicas_for_the_preferred_rack_and_moves_none() {
+    let (_cluster, cli) = start_cluster(&["broker.rack=rack-{id}"]);
+    cli.ok("topic create t -p 2 -r 2");
+    cli.ok("cluster move t:0 --to 1,3");
+    cli.ok("cluster move t:1 --to 1,2");
+    cli.ok("topic alter t -c preferred.leader.rack=rack-3");
+    cli.ok("cluster config set balancer.mode=repair");
+    wait_until("the leader", || Ok((field(&cli, "t", "leader")[0] == 3).then_some(()))).unwrap();
+    assert_eq!(field(&cli, "t", "replicas"), [json!([3, 1]), json!([1, 2])]);
+    cli.shows("cluster doctor", "outside their topic's preferred.leader.rack: t-1 ");
+}
+
+#[test]
 fn another_replica_in_the_preferred_rack_takes_over() {
     let (cluster, cli) = start_cluster(&["broker.rack=rack-{id}"]);
     let _added = cluster.start_controller(4, &["broker.rack=rack-1"]).unwrap();

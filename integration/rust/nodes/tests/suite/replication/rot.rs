@@ -97,7 +97,7 @@ fn write_segments(cluster: &mut Cluster, min_segments: usize, bytes: u64) -> (Wr
 
 #[test]
 fn corrupt_segments_are_repaired_from_replicas() {
-    let mut cluster = cluster(&[RACKS[0], RACKS[1], ROLL_BY_SIZE, "min.insync.replicas=2"]);
+    let mut cluster = cluster(&[RACKS, ROLL_BY_SIZE, "min.insync.replicas=2"]);
     let (writer, data) = write_segments(&mut cluster, 2, MIN_SEGMENT_BYTES);
     let mut ledger = Ledger::default();
     writer.finish().unwrap().iter().for_each(|&(value, place)| ledger.acknowledge(value, place));
