@@ -337,6 +337,8 @@ export interface QueueSummary extends QueueFigures {
   name: string;
   topics: string[];
   consumers: number;
+  /** Null if no leader has reported a partition. */
+  paused: boolean | null;
   /** How many of the partitions the totals cover. */
   counted: "all" | "part" | "nothing";
   problems: string[];
@@ -347,6 +349,7 @@ export interface QueuePartition extends QueueFigures {
   topic: string;
   partition: number;
   dead_letter_error: string | null;
+  paused: boolean;
 }
 
 export interface QueueConfig {

@@ -123,6 +123,8 @@ test("a user who may only look is refused every action", async () => {
   const calls: [string, string, unknown][] = [
     ["POST", "queues", { name: "other" }],
     ["PATCH", "queue?name=mail", { configs: { "queue.retry.backoff.ms": "5" } }],
+    ["POST", "queue/pause?name=mail", undefined],
+    ["POST", "queue/resume?name=mail", undefined],
     ["POST", "queue/purge?name=mail", { confirmed: true }],
     ["GET", "queue/dead-letters?name=mail", undefined],
     ["POST", "queue/redrive?name=mail", [{ partition: 0, offset: 1 }]],
@@ -137,7 +139,7 @@ test("a user who may only look is refused every action", async () => {
   await guest.see("To see the configs of topic mail, you need DescribeConfigs on it.");
   const purge = await node.callAs("guest", "POST", "queue/purge?name=mail", { confirmed: true });
   assert.match(purge.body, /This needs Read on group mail/);
-  assert.doesNotMatch((await guest.buttons()).join(), /Purge|Change settings|Redrive/);
+  assert.doesNotMatch((await guest.buttons()).join(), /Pause|Purge|Change settings|Redrive/);
   await guest.page.close();
   await hasDepth(3);
 });
@@ -158,6 +160,21 @@ test("a change that would remove jobs asks first", async () => {
   await tab.press("Save");
   await tab.press("Confirm");
   await hasDepth(1);
+});
+
+test("a pause warns of the TTL, and shows until the queue is resumed", async () => {
+  await tab.press("Pause");
+  await tab.see("The TTL still applies");
+  await tab.press("Pause");
+  await tab.see("This queue is paused.");
+  await tab.go("queues");
+  await tab.row(/mail Paused/).waitFor();
+  await tab.follow("mail");
+  await tab.press("Resume");
+  await tab.see("Resume queue mail.");
+  await tab.press("Resume");
+  await tab.see("Resumed queue mail.");
+  assert.equal((await node.call("GET", "queue?name=mail")).paused, false);
 });
 
 test("a purge discards the waiting jobs", async () => {

@@ -18,6 +18,7 @@
 //! - [`invariants`]: one invariant per file. [`defect`]: planted defects that the invariants must detect.
 //!   [`hunt`]: the violation that each must cause.
 
+mod admin;
 pub mod cases;
 mod clients;
 pub mod clock;

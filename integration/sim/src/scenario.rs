@@ -21,8 +21,8 @@ pub enum Scenario {
     SmallNewDisk,
     /// Each leader in turn is cut off, and then paused, for less than a session.
     ShortCuts,
-    /// A queue's leader goes into maintenance or stops while workers receive jobs, at short timeouts. An odd seed has
-    /// only one node.
+    /// A queue's leader goes into maintenance or stops while workers receive jobs, and during a pause, at short
+    /// timeouts. An odd seed has only one node.
     QueueHandovers,
 }
 

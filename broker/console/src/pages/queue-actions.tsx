@@ -1,8 +1,17 @@
-// Creates, changes and purges queues.
+// Creates, changes, pauses and purges queues.
 import type { ComponentChildren as Children } from "preact";
 import { useState } from "preact/hooks";
 import { change, url } from "../api";
-import { Action, Field, type Fields, Form, GrowingCounts, optionalNumber, pairs } from "../components/forms";
+import {
+  Action,
+  Field,
+  type Fields,
+  Form,
+  GrowingCounts,
+  optionalNumber,
+  pairs,
+  PlannedForm,
+} from "../components/forms";
 import { plural } from "../format";
 import { right } from "../rights";
 import type { Queue, QueueOutcome } from "../types";
@@ -152,6 +161,15 @@ export function waitingJobs({ counted }: Queue, total: number) {
   return `${counted === "part" ? "at least " : ""}${plural(total, "waiting job")}`;
 }
 
+function Switch({ name, label, done }: { name: string; label: "Pause" | "Resume"; done: string }) {
+  const call = { method: "POST", path: url(`queue/${label.toLowerCase()}`, { name }) };
+  return (
+    <Action label={label} title={`${label} ${name}`} needs={[right("alter_configs", "group", name)]}>
+      <PlannedForm button={label} known={call} request={() => ({ ...call, done: `${done} queue ${name}.` })} />
+    </Action>
+  );
+}
+
 export function QueueActions({ queue }: { queue: Queue }) {
   const purge = async () => {
     const { purged, notes } = await change<QueueOutcome>("POST", url("queue/purge", { name: queue.name }), {
@@ -161,6 +179,8 @@ export function QueueActions({ queue }: { queue: Queue }) {
   };
   return (
     <>
+      {queue.paused !== true && <Switch name={queue.name} label="Pause" done="Paused" />}
+      {queue.paused !== false && <Switch name={queue.name} label="Resume" done="Resumed" />}
       <Action label="Change settings" needs={[right("alter_configs", "group", queue.name)]}>
         <SettingsForm queue={queue} />
       </Action>

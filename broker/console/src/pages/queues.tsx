@@ -1,7 +1,7 @@
 import { url, useQuery } from "../api";
 import { ConfigValue } from "../components/configs";
 import { Allowed } from "../components/forms";
-import { Card, Empty, Loaded, Page, Stats, Warning } from "../components/layout";
+import { Badge, Card, Empty, Loaded, Page, Stats, Warning } from "../components/layout";
 import { GroupLink, TopicLink } from "../components/links";
 import { MirrorNotes } from "../components/mirrored";
 import { PARTITION_COLUMNS, partitionId } from "../components/partitions";
@@ -51,7 +51,11 @@ export function Queues() {
                 {
                   title: "Name",
                   value: ({ name }) => name,
-                  cell: ({ name }) => <GroupLink name={name} page="queue" />,
+                  cell: ({ name, paused }) => (
+                    <>
+                      <GroupLink name={name} page="queue" /> {paused && <Badge tone="warn">Paused</Badge>}
+                    </>
+                  ),
                 },
                 text("Topics", ({ topics }) => topics.join(", ") || null),
                 number("Consumers", ({ consumers }) => consumers),
@@ -91,6 +95,7 @@ export function QueuePage({ name }: { name: string }) {
       <Loaded query={query}>
         {(queue) => (
           <>
+            {queue.paused && <Warning text="This queue is paused. Its workers get no new jobs until you resume it." />}
             {warnings(queue)}
             {queue.topics.map((topic) => (
               <MirrorNotes key={topic} of="topic" name={topic} />

@@ -173,6 +173,9 @@ impl Target<'_> {
             DeliveredRecord { offset, deliveries, first_received_ms }
         };
         let delivered: Vec<_> = acquisition.confirm().iter().map(|it| describe(it.offset, it.deliveries)).collect();
+        if delivered.is_empty() && queue.is_paused() {
+            return Ok(Response::default());
+        }
         if delivered.is_empty() {
             return Err((ErrorCode::RequestTimedOut, "The queue has taken its records back; retry.".into()));
         }

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytestring::ByteString;
-use goatq_config::queue::{GroupQueue, TopicQueue, registry};
+use goatq_config::queue::{GroupQueue, TopicQueue, pause, registry};
 use goatq_coordinator::share::state::ShareKey;
 use goatq_metadata::decide::mirrors::copied_settings;
 use goatq_metadata::image::{ConfigKind, ConfigResource, MetadataImage, TopicImage};
@@ -120,10 +120,16 @@ impl Mirrors {
                     continue;
                 }
             };
-            let Some(configs) = configs else { continue };
+            let Some(mut configs) = configs else { continue };
             let settings = GroupQueue::build(&configs);
             if !settings.topics.iter().any(|topic| link.selects(topic)) {
                 continue;
+            }
+            if settings.is_paused
+                && let Err(refusal) = pause::require_level(image.features.format_level())
+            {
+                configs.remove(pause::PAUSED);
+                found.notes.push(format!("queue {name:.200} is paused only in the source. {refusal}"));
             }
             match self.check_queue(link, &image, name, &settings) {
                 Ok(()) => found.wanted.extend([(ConfigResource::group(name), configs)]),

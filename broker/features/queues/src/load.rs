@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytestring::ByteString;
 use goatq_config::group::ShareRules;
-use goatq_config::queue::{GroupQueue, TopicQueue, lookahead_records};
+use goatq_config::queue::{GroupQueue, TopicQueue, lookahead_records, pause};
 use goatq_config::table::group_key;
 use goatq_coordinator::own::own;
 use goatq_coordinator::share::error::ShareStateError;
@@ -154,6 +154,10 @@ impl Shares {
     pub fn has_queue_settings(&self, group: &str, partition: &Partition) -> bool {
         let image = self.images.borrow().clone();
         TopicQueue::of(&image, partition.topic()).is_some() || !GroupQueue::of(&image, group).is_plain()
+    }
+
+    pub(crate) fn is_paused(&self, group: &str) -> bool {
+        pause::is_paused(&self.images.borrow(), group)
     }
 
     /// A queue continues the locks of its `predecessor`.

@@ -162,7 +162,8 @@ impl LoadedSharePartition {
         rules: &ShareRules,
     ) -> Vec<AcquiredRange> {
         let mut state = self.state.lock();
-        if state.is_retired {
+        // A pause makes a queue of the group, which the fetch loads next.
+        if state.is_retired || shares.is_paused(&self.key.group) {
             return Vec::new();
         }
         let acquired = state.machine.acquire(request, rules, shares.clock.monotonic());

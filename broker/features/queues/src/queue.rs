@@ -203,9 +203,21 @@ impl Queue {
             if self.withholds_locks() {
                 return Vec::new();
             }
+            self.follow_pause(scheduler, now);
             scheduler.acquire(holder, self.idle.load(Ordering::Relaxed), allowance, now)
         });
         (!grants.is_empty()).then(|| Acquisition { queue: self, holder, grants })
+    }
+
+    /// Returns whether the metadata that this node has applied pauses the queue.
+    pub fn is_paused(&self) -> bool {
+        self.shares.is_paused(&self.key.group)
+    }
+
+    /// Call it before each grant and each response. The intake may learn of a pause much later than the node, and
+    /// `goatq queue pause` returns as soon as the node has.
+    fn follow_pause(&self, scheduler: &mut Scheduler, now: Now) {
+        scheduler.set_paused(self.is_paused(), now);
     }
 
     /// The first comparison of clocks is close, and decides whether overdue records are delivered or expire.
@@ -363,7 +375,10 @@ impl Acquisition<'_> {
     /// Returns the records to send: those whose locks have not ended in the meantime.
     pub fn confirm(mut self) -> Vec<Grant> {
         let mut grants = std::mem::take(&mut self.grants);
-        self.queue.scheduler.lock().confirm(self.holder, &mut grants);
+        self.queue.update(|scheduler, now| {
+            self.queue.follow_pause(scheduler, now);
+            scheduler.confirm(self.holder, &mut grants);
+        });
         grants
     }
 }

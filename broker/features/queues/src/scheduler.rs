@@ -152,9 +152,11 @@ pub(crate) struct Scheduler {
     /// The single active consumer, and until when it may be silent.
     active: Option<(Holder, Duration)>,
     /// The end of the backoff for which a single active consumer waits, so that it gets its records in order.
-    paused_until_ms: Option<i64>,
+    backoff_until_ms: Option<i64>,
     /// Whether the last acknowledgement came soon after its delivery.
     is_work_quick: bool,
+    /// See [`Self::set_paused`].
+    is_paused: bool,
     is_full: bool,
     is_short_of_memory: bool,
     jitter: StdRng,
@@ -185,8 +187,9 @@ impl Scheduler {
             first_received: BTreeMap::new(),
             next_lock_expiry: None,
             active: None,
-            paused_until_ms: None,
+            backoff_until_ms: None,
             is_work_quick: false,
+            is_paused: false,
             is_full: false,
             is_short_of_memory: false,
             jitter,
@@ -222,10 +225,21 @@ impl Scheduler {
         }
     }
 
+    /// Stops or resumes new deliveries. A pause takes back the records that are not in a response yet.
+    ///
+    /// A worker still gets the records that it holds again, because it could not finish them otherwise.
+    pub(crate) fn set_paused(&mut self, is_paused: bool, now: Now) {
+        if is_paused {
+            self.recall_all(now);
+        }
+        self.events.available |= self.is_paused && !is_paused;
+        self.is_paused = is_paused;
+    }
+
     /// Discards the window and the index, and restarts the scan. Locks remain.
     pub(crate) fn rebuild(&mut self) {
         (self.cursor, self.window, self.index) = (0, Window::default(), Index::new(self.rules.lookahead));
-        (self.stale_entries, self.must_rebuild, self.paused_until_ms) = (0, false, None);
+        (self.stale_entries, self.must_rebuild, self.backoff_until_ms) = (0, false, None);
         self.fair_scan = FairScan::default();
         self.skipped.clear();
         self.events.archiving = true;
@@ -323,7 +337,7 @@ impl Scheduler {
                 }
             }
         }
-        self.events.available |= self.paused_until_ms.take_if(|until_ms| *until_ms <= now.wall_ms).is_some();
+        self.events.available |= self.backoff_until_ms.take_if(|until_ms| *until_ms <= now.wall_ms).is_some();
         if let Some(expiry_ms) = now.expiry_ms() {
             self.window.resume_expiry(expiry_ms);
         }
@@ -349,7 +363,7 @@ impl Scheduler {
     pub(crate) fn next_tick(&self, now: Now) -> Option<Duration> {
         let waits = WAITS.into_iter().filter(|wait| self.has_room_after(*wait));
         let indexed = waits.filter_map(|wait| self.index.next_ms(wait));
-        let wall = indexed.chain(self.window.next_alarm_ms()).chain(self.paused_until_ms);
+        let wall = indexed.chain(self.window.next_alarm_ms()).chain(self.backoff_until_ms);
         let wall = wall.map(|at_ms| Duration::from_millis(at_ms.saturating_sub(now.wall_ms).try_into().unwrap_or(0)));
         let monotonic = self.next_lock_expiry.into_iter().chain(self.active.as_ref().map(|(_, until)| *until));
         let deferred = self.window.has_deferred_expiry().then_some(DEFERRED_EXPIRY_INTERVAL);
@@ -480,7 +494,7 @@ impl Scheduler {
             entry.due_ms = entry.due_ms.max(retry_ms);
             may_leave_window &= self.ledger.attempts().len() <= MAX_ATTEMPTS && !self.is_short_of_memory;
             if retry_ms > now.wall_ms && self.rules.group.single_active_consumer && !self.rules.group.key_order {
-                self.paused_until_ms = self.paused_until_ms.max(Some(retry_ms));
+                self.backoff_until_ms = self.backoff_until_ms.max(Some(retry_ms));
             }
         }
         if may_leave_window && let Some(until_ms) = self.set_aside_until_ms(&entry, now) {

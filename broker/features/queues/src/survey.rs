@@ -160,7 +160,8 @@ impl Shares {
 
     fn report(&self, group: &str, partition: &Partition, stats: QueueStats) -> QueuePartition {
         let image = self.images.borrow().clone();
-        let dead_letter_topic = GroupQueue::of(&image, group).dead_letters.map(|config| config.topic);
+        let settings = GroupQueue::of(&image, group);
+        let dead_letter_topic = settings.dead_letters.map(|config| config.topic);
         QueuePartition {
             group: group.to_owned(),
             topic: partition.topic().to_owned(),
@@ -178,6 +179,7 @@ impl Shares {
             blocked: stats.is_blocked,
             unreadable: stats.has_unreadable,
             lost: stats.lost,
+            paused: settings.is_paused,
         }
     }
 }

@@ -234,6 +234,7 @@ impl Mover {
         if taken.delivered.is_empty() {
             let [visible, in_flight, _] = self.call.count(&source).await?;
             let has_others = visible + in_flight > self.stranded.len() as i64;
+            let may_wait = may_wait || source.group.is_paused;
             return Ok(if has_others && may_wait { Status::Running } else { Status::Completed });
         }
         let records = self.call.decode(&taken).await?;

@@ -3,6 +3,7 @@
 pub mod filter;
 pub mod headers;
 pub mod kept_letters;
+pub mod pause;
 pub mod registry;
 #[cfg(test)]
 mod tests;
@@ -171,6 +172,8 @@ pub struct GroupQueue {
     pub max_depth: Option<i64>,
     /// Whether a full queue dead-letters its oldest records. Otherwise it rejects producers.
     pub sheds_oldest: bool,
+    /// See [`pause`].
+    pub is_paused: bool,
 }
 
 impl GroupQueue {
@@ -203,6 +206,7 @@ impl GroupQueue {
             ttl_ms: values.limit("queue.ttl.ms"),
             max_depth: values.limit("queue.max.depth"),
             sheds_oldest: values.text("queue.overflow") == "dead-letter",
+            is_paused: pause::is_set(overrides),
         }
     }
 

@@ -208,6 +208,9 @@ impl ConfigValidator for TableValidator {
         safeguards::validate(image, inter_broker, resource, values).map_err(InvalidConfig)?;
         if resource.kind == ConfigKind::Group {
             queue::registry::check_loop(image, &resource.name, values).map_err(InvalidConfig)?;
+            if changed.contains(&queue::pause::PAUSED) && queue::pause::is_set(values) {
+                queue::pause::require_level(image.features.format_level()).map_err(InvalidConfig)?;
+            }
         }
         if resource.kind == ConfigKind::Topic {
             schemas::validate(&resource.name, values).map_err(InvalidConfig)?;

@@ -49,6 +49,9 @@ pub struct QueuePartition {
     /// The records that were deleted while unfinished, for an hour after the last of them.
     #[serde(default)]
     pub lost: u64,
+    /// Whether workers get no new records.
+    #[serde(default)]
+    pub paused: bool,
 }
 
 impl QueuePartition {
@@ -56,6 +59,9 @@ impl QueuePartition {
     pub fn obstacle(&self) -> Option<String> {
         let what = match () {
             () if self.unreadable => "has jobs that its leader cannot read; the leader's log gives the cause",
+            () if self.full && self.paused => {
+                "is full; resume the queue, or raise queue.max.depth or the topic's retention.bytes"
+            }
             () if self.full => "is full; add workers, or raise queue.max.depth or the topic's retention.bytes",
             () if self.blocked => {
                 "delivers no later records, because waiting ones fill its look-ahead; raise queue.lookahead.records"

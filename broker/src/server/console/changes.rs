@@ -39,6 +39,7 @@ pub(super) fn check_dry_run(method: &str, route: &str, call: &Call) -> Result<()
     let has_plan = matches!(
         (method, route),
         ("PATCH", "configs")
+            | ("POST", "queue/pause" | "queue/resume")
             | ("POST", "topics" | "deleted-topic/undelete" | "reassignments" | "acls" | "role/members" | "teams")
             | ("DELETE", "topic" | "reassignments" | "acls" | "user" | "role" | "role/members")
     );

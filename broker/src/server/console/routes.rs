@@ -85,6 +85,8 @@ pub(super) async fn dispatch(method: &str, route: &str, call: &Call) -> Result<R
         ("GET", "queue") => json(admin.describe_queue(name()?).await),
         ("POST", "queues") => queues::create(call).await,
         ("PATCH", "queue") => queues::alter(call).await,
+        ("POST", "queue/pause") => changes::apply(call, admin.plan_pause(name()?).await?).await,
+        ("POST", "queue/resume") => changes::apply(call, admin.plan_resume(name()?).await?).await,
         ("POST", "queue/purge") => queues::purge(call).await,
         ("GET", "queue/dead-letters") => queues::dead_letters(call).await,
         ("POST", "queue/redrive") => queues::redrive(call).await,

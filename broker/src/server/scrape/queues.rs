@@ -11,7 +11,7 @@ use super::{View, by_partition};
 /// A name, a help text and a value.
 type Gauge = (&'static str, &'static str, fn(&QueuePartition) -> f64);
 
-const GAUGES: [Gauge; 7] = [
+const GAUGES: [Gauge; 8] = [
     ("goatq_queue_depth_records", "Unfinished records, including those in flight and delayed.", |row| row.depth as f64),
     ("goatq_queue_in_flight_records", "Records that consumers have acquired.", |row| row.in_flight as f64),
     ("goatq_queue_delayed_records", "Records that wait for a delay or a retry backoff.", |row| row.delayed as f64),
@@ -22,6 +22,9 @@ const GAUGES: [Gauge; 7] = [
         row.dead_letter_error.is_some().into()
     }),
     ("goatq_queue_full", "1 if the queue is at its size limit.", |row| row.full.into()),
+    ("goatq_queue_paused", "1 if the queue is paused, so that its workers get no new records.", |row| {
+        row.paused.into()
+    }),
     ("goatq_queue_blocked", "1 if waiting records fill the look-ahead and hold up all later ones.", |row| {
         row.blocked.into()
     }),

@@ -8,6 +8,7 @@ mod guardrails;
 pub mod integrity;
 pub(crate) mod nodes;
 mod passwords;
+mod pauses;
 mod replication;
 mod reports;
 pub mod retention;
@@ -49,7 +50,7 @@ pub const CHECKS: [&str; 26] = [
     "topic-configs",
     guardrails::CHECK,
     "settings",
-    "queues",
+    pauses::CHECK,
     dead_letters::CHECK,
     "disks",
     "clocks",
@@ -177,6 +178,7 @@ impl Admin {
             findings.extend(attempt(acls::CHECK, Box::pin(acls::check(self))).await);
             let (pending, letter_notes) = Box::pin(dead_letters::check(self, &topics)).await;
             findings.extend(pending);
+            findings.extend(attempt(pauses::CHECK, Box::pin(pauses::check(self))).await);
             findings.sort_by_key(|finding| finding.severity);
             let notes = integrity::activity(&scrubbers).into_iter().chain(integrity::notes(&scrubbers, &topics));
             Ok((findings, notes.chain(passwords::note(&survey)).chain(letter_notes).collect()))

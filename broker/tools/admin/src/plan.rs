@@ -9,6 +9,7 @@ mod deletions;
 mod guardrails;
 mod mirrored;
 mod moves;
+mod pauses;
 mod roles;
 mod teams;
 pub mod undeletes;
@@ -52,6 +53,7 @@ enum Step {
     /// The name, and the id that the plan has described.
     DeleteTopic(String, Option<String>),
     DeleteUser(String),
+    PauseQueue(String),
 }
 
 impl Plan {
@@ -65,6 +67,7 @@ impl Plan {
                 Step::ChangeGuardrails(change) => admin.change_guardrails(change, false).await.map(drop),
                 Step::DeleteTopic(name, id) => admin.delete_planned_topic(name, id.as_deref()).await,
                 Step::DeleteUser(name) => admin.delete_user(name).await,
+                Step::PauseQueue(name) => admin.pause_queue(name).await,
             };
             applied
                 .map_err(|error| if index == 0 { error } else { error.about("applied only a part of the change") })?;

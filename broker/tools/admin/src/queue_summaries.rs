@@ -35,6 +35,8 @@ pub struct QueueSummary {
     pub name: String,
     pub topics: BTreeSet<String>,
     pub consumers: usize,
+    /// `None` if no leader has reported a partition.
+    pub paused: Option<bool>,
     pub counted: Counted,
     pub depth: i64,
     pub in_flight: i64,
@@ -96,6 +98,7 @@ impl QueueSummary {
             name: group.listing.name.clone(),
             topics: group.topics(),
             consumers: group.members.len(),
+            paused: partitions.iter().map(|row| row.paused).max(),
             depth: total(|row| row.depth),
             in_flight: total(|row| row.in_flight),
             delayed: total(|row| row.delayed),

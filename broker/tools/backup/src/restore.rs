@@ -132,7 +132,8 @@ pub async fn restore_backup(
         copied_bytes: 0,
         warnings: begun.warnings,
     };
-    restored.warnings.extend([access.warning, unchecked_ids, schema_warning(admin, plan).await?].into_iter().flatten());
+    restored.warnings.append(&mut access.warnings);
+    restored.warnings.extend([unchecked_ids, schema_warning(admin, plan).await?].into_iter().flatten());
     if options.dry_run {
         restored.warnings.splice(..0, plan.warnings(planned_ms));
         restored.warnings.extend(expiries.extend(&mut access.settings, plan, planned_ms));

@@ -1,17 +1,10 @@
-//! The backup commands on a given network and object store, for the cluster simulation.
+//! The backup commands with a given client and object store, for the cluster simulation.
 
-use std::io;
 use std::sync::Arc;
-use std::time::Duration;
 
-use futures_util::future::BoxFuture;
-use goatq_admin::cluster::Broker;
-use goatq_admin::{Admin, Connection, Connector, ErrorKind};
+use goatq_admin::{Admin, ErrorKind};
 use goatq_metadata::planted::Planted;
-use goatq_net::client::Client;
-use goatq_net::transport::Transport;
 use goatq_objects::Bucket;
-use goatq_protocol::client::ClientCodec;
 use goatq_runtime::re2::{Alphabet, Pattern};
 use object_store::ObjectStore;
 
@@ -22,30 +15,9 @@ use super::repository::Repository;
 use super::restore::{RestoreOptions, restore_backup};
 use super::{Meter, Selection, failed};
 
-const CLIENT_ID: &str = "backup";
-/// For responses and for retries.
-const TIMEOUT: Duration = Duration::from_secs(2);
-const MAX_RESPONSE_BYTES: usize = 16 << 20;
 const PARALLEL: usize = 4;
 
 type Outcome<T> = Result<T, Box<dyn std::error::Error>>;
-
-struct PlaintextConnector {
-    transport: Transport,
-    bootstrap: (String, u16),
-}
-
-impl Connector for PlaintextConnector {
-    fn connect<'a>(&'a self, broker: Option<&'a Broker>) -> BoxFuture<'a, io::Result<Box<dyn Connection>>> {
-        let (host, port) = broker.map_or((&self.bootstrap.0, self.bootstrap.1), |broker| (&broker.host, broker.port));
-        Box::pin(async move {
-            let stream = self.transport.connect(host, port).await?;
-            let codec = ClientCodec::new(CLIENT_ID);
-            let client = Client { stream, codec, read_timeout: TIMEOUT, max_response_bytes: MAX_RESPONSE_BYTES };
-            Ok(Box::new(client) as Box<dyn Connection>)
-        })
-    }
-}
 
 /// One run of `goatq backup`. A backup is identified by its time in milliseconds.
 pub struct BackupCommand {
@@ -56,8 +28,7 @@ pub struct BackupCommand {
 
 impl BackupCommand {
     /// Sends no request yet.
-    pub fn new(transport: Transport, bootstrap: (String, u16), store: Arc<dyn ObjectStore>) -> Self {
-        let admin = Admin::new(Arc::new(PlaintextConnector { transport, bootstrap }), CLIENT_ID, TIMEOUT);
+    pub fn new(admin: Admin, store: Arc<dyn ObjectStore>) -> Self {
         Self { admin, bucket: Bucket::new(store), planted: None }
     }
 
@@ -73,7 +44,7 @@ impl BackupCommand {
     /// Fails if the cluster or the store is unavailable.
     pub async fn create(&self, topics: &str, full: bool) -> Outcome<Option<i64>> {
         let selection = select(topics)?;
-        let location = CLIENT_ID.to_owned();
+        let location = "backup".to_owned();
         let meter = Meter::default();
         let options = CreateOptions { selection, full, parallel: PARALLEL, location, planted: self.planted };
         let id = create_backup(&self.admin, &self.bucket, &options, &meter).await?.backup.id;

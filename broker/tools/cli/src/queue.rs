@@ -5,6 +5,7 @@ mod create;
 mod dead_letters;
 pub mod guard;
 mod line_feed;
+mod pause;
 mod receive;
 mod redrive;
 mod remove;
@@ -50,6 +51,10 @@ pub enum QueueCommand {
     DeadLetters(dead_letters::DeadLetters),
     /// Send dead letters back to their queue, except those that an earlier redrive sent.
     Redrive(redrive::Redrive),
+    /// Give a queue's workers no new jobs. Producers go on, and running jobs can finish.
+    Pause(pause::Switch),
+    /// End a queue's pause.
+    Resume(pause::Switch),
     /// Discard a queue's waiting records. Its workers can keep running.
     Purge(remove::Purge),
     /// Delete a queue with its settings, and its topic unless another group reads it.
@@ -78,6 +83,8 @@ pub(crate) async fn run(admin: &Admin, args: &ClientArgs, command: &QueueCommand
         QueueCommand::Work(command) => command.run(admin, args).await,
         QueueCommand::DeadLetters(command) => command.run(admin, args).await,
         QueueCommand::Redrive(command) => command.run(admin, args).await,
+        QueueCommand::Pause(command) => command.pause(admin, args).await,
+        QueueCommand::Resume(command) => command.resume(admin, args).await,
         QueueCommand::Purge(command) => command.run(admin, args).await,
         QueueCommand::Delete(command) => command.run(admin, args).await,
     }
@@ -112,6 +119,9 @@ fn summaries(queues: &[QueueSummary]) -> String {
         let [depth, in_flight, delayed, dead_lettered] = [depth, in_flight, delayed, dead_lettered]
             .map(|total| optional((queue.counted != Counted::Nothing).then_some(total)));
         table.row(&[name, &topics, consumers, &depth, &in_flight, &delayed, &dead_lettered, &age(queue.oldest_age_ms)]);
+        if queue.paused == Some(true) {
+            warnings += &(escape(&format!("Paused: {name}: its workers get no new jobs until you resume it")) + "\n");
+        }
         warnings.extend(queue.problems.iter().map(|problem| escape(&format!("Warning: {name}: {problem}")) + "\n"));
     }
     table.or("No queues.") + &warnings

@@ -1,6 +1,7 @@
 //! A work queue: its settings, its jobs and the clients' history.
 
 pub(super) mod operator;
+mod pause;
 pub(crate) mod planned;
 mod producers;
 pub(crate) mod sqs;
@@ -22,6 +23,7 @@ use goatq_traffic::client::Client;
 use goatq_traffic::history::Value;
 use goatq_traffic::share_consumer::{GROUP, reset_offsets};
 use goatq_traffic::{Shared, creator, group, random_sleep};
+use pause::Pause;
 
 pub(crate) const DEAD_LETTERS: &str = "dlq.load";
 pub(crate) const LOCK_MS: i64 = 2_500;
@@ -48,6 +50,8 @@ pub(crate) struct Shape {
     pub(crate) restores: bool,
     /// Whether clients of the SQS API share the queue.
     pub(crate) has_sqs: bool,
+    /// Whether the operator pauses the queue once.
+    pauses: bool,
 }
 
 impl Shape {
@@ -59,12 +63,13 @@ impl Shape {
         sheds: false,
         restores: false,
         has_sqs: false,
+        pauses: false,
     };
 
     pub(crate) const WITH_SQS: Self = Self { is_registered: true, has_sqs: true, ..Self::SIMPLE };
 
     pub(crate) fn draw(rng: &mut StdRng, has_sqs: bool) -> Self {
-        Self {
+        let shape = Self {
             partitions: rng.random_range(1..=3),
             is_registered: true,
             has_retention: rng.random_bool(0.5),
@@ -72,7 +77,10 @@ impl Shape {
             sheds: rng.random_bool(0.15),
             restores: rng.random_bool(0.35),
             has_sqs,
-        }
+            pauses: false,
+        };
+        // A restore stops the workers itself.
+        Self { pauses: !shape.restores && rng.random_bool(0.7), ..shape }
     }
 }
 
@@ -165,8 +173,9 @@ pub(crate) struct QueueLoad {
     /// The group's lag, polled once the producers have finished.
     pub(crate) lag: Cell<Option<i64>>,
     pub(crate) probe: Cell<Probe>,
+    pause: Pause,
     /// Set during a restore, which waits until no client is busy.
-    is_paused: Cell<bool>,
+    is_restoring: Cell<bool>,
     busy: Cell<u32>,
 }
 
@@ -183,7 +192,8 @@ impl QueueLoad {
             history: RefCell::default(),
             lag: Cell::new(None),
             probe: Cell::new(Probe::NotYet),
-            is_paused: Cell::new(false),
+            is_restoring: Cell::new(false),
+            pause: Pause::default(),
             busy: Cell::new(0),
         }
     }
@@ -209,6 +219,7 @@ impl QueueLoad {
                 self.produce_in_transactions(client(2)),
                 restoring,
                 changing,
+                self.pause_once(client(104)),
                 self.send_through_sqs(client(103))
             );
             shared.working.update(|working| working - 1);

@@ -10,16 +10,16 @@ use std::time::Duration;
 
 use goatq_backup::simulated::BackupCommand;
 use goatq_metadata::planted::Planted;
-use goatq_net::transport::{Network, Transport};
+use goatq_net::transport::Network;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use tokio::time::{sleep, timeout};
 
 use super::{MACHINES, Options, Report, Simulation, poll_to_completion};
+use crate::admin::admin_at;
 use crate::defect::Defect;
 use crate::invariants::backup::{Backup, Progress, Restore};
 use crate::invariants::read_all;
-use crate::machine::{PORT, host};
 use crate::net::SimNetwork;
 use crate::store::FaultyStore;
 use goatq_traffic::{LOAD, Shared, Stage, TXN_TOPIC};
@@ -70,9 +70,8 @@ impl Operator {
     }
 
     pub(super) fn command(&mut self, network: Arc<dyn Network>) -> BackupCommand {
-        let bootstrap = (host(self.rng.random_range(1..=MACHINES)), PORT);
-        BackupCommand::new(Transport::StandIn(network), bootstrap, Arc::new(self.store.clone()))
-            .with_planted(self.planted)
+        let admin = admin_at(network, self.rng.random_range(1..=MACHINES));
+        BackupCommand::new(admin, Arc::new(self.store.clone())).with_planted(self.planted)
     }
 
     /// Makes backups until the faults have ended, and restores the transactions of each and the load of some.

@@ -1,4 +1,5 @@
-//! A scripted run in which a busy queue's leader goes into maintenance or stops, again and again. No job may stay hidden.
+//! A scripted run in which a busy queue's leader goes into maintenance or stops, again and again, and once more
+//! while the queue is paused. No job may stay hidden.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -73,9 +74,27 @@ impl Simulation {
             self.stop_during_receives(leader)?;
             self.run_until("the leader has stopped", |run| run.is_down(leader))?;
         }
+        self.stop_during_pause(load)?;
         self.shared.stage.set(Stage::Drain);
         self.run_until("every job has reached a worker", |_| load.waiting.borrow().is_empty())?;
         require(has_logged("a queue gives back the jobs"), "a leader changes during a receive")
+    }
+
+    fn stop_during_pause(&mut self, load: &PlannedLoad) -> Result<(), String> {
+        let leader = self.await_busy_leader(load)?;
+        load.wants_pause.set(true);
+        self.await_empty_polls(load)?;
+        self.stop(leader);
+        self.run_until("the leader has stopped", |run| run.is_down(leader))?;
+        self.await_empty_polls(load)?;
+        require(!load.waiting.borrow().is_empty(), "jobs wait during the pause")?;
+        load.wants_pause.set(false);
+        Ok(())
+    }
+
+    fn await_empty_polls(&mut self, load: &PlannedLoad) -> Result<(), String> {
+        let polls = load.pause.empty_polls.get() + 3;
+        self.run_until("the paused queue sends workers away", |_| load.pause.empty_polls.get() >= polls)
     }
 
     /// An only node stores a lock within one step, unless its disk is slow.

@@ -48,7 +48,10 @@ impl Queue {
             if images.has_changed().unwrap_or(false) {
                 images.mark_unchanged();
                 let rules = self.shares.queue_rules(&self.key.group, &self.partition);
-                self.update(|scheduler, _| scheduler.set_rules(rules));
+                self.update(|scheduler, now| {
+                    scheduler.set_rules(rules);
+                    self.follow_pause(scheduler, now);
+                });
             }
             let log_start = self.partition.log_start_offset();
             let (rules, is_drained) = self.update(|scheduler, now| {

@@ -49,6 +49,7 @@ impl Queue {
             if self.withholds_locks() {
                 return Err(ShareStateError::NotAvailable);
             }
+            self.follow_pause(scheduler, now);
             Ok(scheduler.receive(request, allowance, now))
         })?;
         Ok((!grants.is_empty()).then(|| Acquisition { queue: self, holder: request.holder, grants }))

@@ -131,7 +131,7 @@ impl Scheduler {
         let mut grants = self.return_held(holder, allowance, now);
         let is_shared = !self.is_work_quick && !self.rules.group.single_active_consumer;
         let workers = if is_shared { idle.max(1) } else { 1 };
-        let available = if self.paused_until_ms.is_some() { 0 } else { self.window.ready_count() };
+        let available = if self.is_paused || self.backoff_until_ms.is_some() { 0 } else { self.window.ready_count() };
         for _ in 0..available.div_ceil(workers) {
             let Some(entry) = self.window.peek() else { break };
             if self.is_at_lock_limit() || self.is_held_back(entry.offset) {

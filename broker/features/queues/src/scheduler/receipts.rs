@@ -101,7 +101,7 @@ impl Scheduler {
 
     /// Returns whether [`Self::receive`] would find a record.
     pub(crate) fn has_ready(&self) -> bool {
-        !self.must_rebuild && self.window.ready_count() > 0 && !self.is_at_lock_limit()
+        !self.is_paused && !self.must_rebuild && self.window.ready_count() > 0 && !self.is_at_lock_limit()
     }
 
     /// Returns whether the scan could add to the ready records below `end`, while there are fewer than `wanted`.

@@ -3,6 +3,7 @@ mod fair_scan;
 mod fixture;
 mod locks;
 mod memory;
+mod pause;
 mod receipts;
 mod unreadable;
 mod unsent;

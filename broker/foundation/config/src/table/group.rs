@@ -34,6 +34,9 @@ keys! { pub(super) KEYS:
     "queue.overflow" Text Some("reject"), Medium Cluster OneOf(&["reject", "dead-letter"]), Honoured
         "What happens when the backlog reaches queue.max.depth or the topic's retention.bytes: the broker rejects \
          producers, or dead-letters the oldest records.";
+    "queue.paused" Boolean Some("false"), Medium Cluster Any, Honoured
+        "Whether the share group's members get no new records. Producers go on, and members can finish the records \
+         that they hold. Needs format level 6.";
     "queue.retry.backoff.jitter" Double Some("0.2"), Low Cluster Ratio(0.0, 1.0), Honoured
         "Largest fraction of the retry backoff that the broker adds at random.";
     "queue.retry.backoff.max.ms" Long Some("900000"), Medium Cluster Between(0, MAX_DELAY_MS), Honoured

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use goatq_admin::{Admin, ErrorKind, Result};
 use goatq_config::internal_topic::InternalTopic;
+use goatq_config::queue::pause;
 use goatq_config::queue::registry::TOPICS;
 use goatq_metadata::image::{Acl, ConfigKind};
 use goatq_rpc::backup::{BackupCall, CREATE_KEY, Settings};
@@ -19,7 +20,7 @@ pub(super) struct Access {
     pub(super) settings: Settings,
     /// The users, ACLs and quotas among them that the cluster lacks.
     pub(super) changes: Vec<String>,
-    pub(super) warning: Option<String>,
+    pub(super) warnings: Vec<String>,
     /// The ACLs among them that a renamed topic takes from its old name.
     pub(super) denials: Vec<Acl>,
 }
@@ -71,14 +72,31 @@ pub(super) async fn plan_access(admin: &Admin, plan: &Plan<'_>) -> Result<Access
     let denials = plan_denials(admin, plan).await?;
     denials::add(&mut settings, &denials);
     // Checked here, because a broker of an earlier release cannot parse what needs a later level.
-    settings.require_level(admin.format_levels().await?.0).map_err(failed)?;
+    let level = admin.format_levels().await?.0;
+    settings.require_level(level).map_err(failed)?;
+    let mut warnings = check_pauses(&mut settings, level);
     let call = BackupCall::PreviewAccess(settings.clone());
     let changes = match backup_call_any(admin, &call).await {
         Err(error) if is_unknown_call(&error) => settings.access_changes(),
         changes => changes?,
     };
-    let warning = warning.or(check_keys(admin, &settings, &changes).await?);
-    Ok(Access { settings, changes, warning, denials })
+    warnings.extend(warning.or(check_keys(admin, &settings, &changes).await?));
+    Ok(Access { settings, changes, warnings, denials })
+}
+
+/// Warns of the paused queues, and leaves the pauses out if the cluster's format level has none.
+fn check_pauses(settings: &mut Settings, level: i16) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for (group, values) in settings.configs.iter_mut().filter(|(_, values)| pause::is_set(values)) {
+        let name = &group.name;
+        if pause::require_level(level).is_ok() {
+            warnings.push(format!("queue {name} is paused in the backup; `goatq queue resume {name}` ends a pause"));
+        } else {
+            values.remove(pause::PAUSED);
+            warnings.push(format!("queue {name} is paused in the backup, but runs here at format level {level}"));
+        }
+    }
+    warnings
 }
 
 /// Returns what a restore of these topics would leave out of the settings, or change. Release 0.6 cannot tell.

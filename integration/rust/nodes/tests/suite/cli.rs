@@ -14,6 +14,7 @@ mod losses;
 mod offsets_files;
 mod passwords;
 mod patterns;
+mod pauses;
 mod profiles;
 mod queues;
 mod records;

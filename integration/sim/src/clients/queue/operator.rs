@@ -1,4 +1,4 @@
-//! The queue's operator: changes its settings, and restores it from a backup.
+//! The queue's operator: changes its settings, pauses it, and restores it from a backup.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -19,6 +19,8 @@ use goatq_traffic::share_consumer::GROUP;
 use goatq_traffic::{creator, random_sleep};
 
 const GROUP_RESOURCE: i8 = 32;
+/// How many requests for jobs a pause lasts at least.
+const POLLS_IN_PAUSE: u32 = 8;
 const POLL: Duration = Duration::from_millis(20);
 
 impl QueueLoad {
@@ -49,19 +51,38 @@ impl QueueLoad {
         }
     }
 
+    /// Pauses the queue until leaders have sent some workers away, and a while longer.
+    pub(super) async fn pause_once(&self, mut client: Client) {
+        if !self.shape.pauses {
+            return;
+        }
+        random_sleep(&mut client.rng, 6_000).await;
+        self.pause.begin(&self.shared, &mut client).await;
+        while self.pause.empty_polls.get() < POLLS_IN_PAUSE {
+            sleep(POLL).await;
+        }
+        random_sleep(&mut client.rng, 4_000).await;
+        self.pause.end(&self.shared, &mut client).await;
+        // The network may have held back the request of a failed attempt to pause.
+        while !self.shared.draining() {
+            sleep(POLL).await;
+        }
+        self.pause.end(&self.shared, &mut client).await;
+    }
+
     /// Counts a producer or a worker as busy, once no restore is in progress.
     pub(super) async fn enter(&self) -> Busy<'_> {
-        while self.is_paused.get() {
+        while self.is_restoring.get() {
             sleep(POLL).await;
         }
         self.busy.update(|busy| busy + 1);
         Busy(self)
     }
 
-    /// Pauses the clients, backs the topic up, deletes it and restores it. The clients' history goes on.
+    /// Stops the clients, backs the topic up, deletes it and restores it. The clients' history goes on.
     pub(super) async fn restore(&self, mut client: Client, mut operator: Operator) {
         random_sleep(&mut client.rng, 6_000).await;
-        self.is_paused.set(true);
+        self.is_restoring.set(true);
         while self.busy.get() > 0 {
             sleep(POLL).await;
         }
@@ -82,7 +103,7 @@ impl QueueLoad {
             }
         }
         self.history.borrow_mut().on_restore();
-        self.is_paused.set(false);
+        self.is_restoring.set(false);
     }
 
     /// Returns whether the restore has finished. Until then, the leader refuses even to delete no records.

@@ -19,6 +19,7 @@ use rand::rngs::StdRng;
 use serde_json::json;
 
 use super::operator::{learn_topic_id, set_group_configs};
+use super::pause::Pause;
 use super::worker::Delivery;
 use super::{Position, sqs};
 use crate::clients::combined::maintenance;
@@ -35,6 +36,9 @@ pub(crate) struct PlannedLoad {
     positions: RefCell<BTreeSet<Position>>,
     /// The brokers that the operator is to put into maintenance.
     pub(crate) maintenance: Cell<Option<i32>>,
+    /// Whether the operator is to pause the queue.
+    pub(crate) wants_pause: Cell<bool>,
+    pub(crate) pause: Pause,
 }
 
 impl PlannedLoad {
@@ -45,6 +49,8 @@ impl PlannedLoad {
             received: RefCell::default(),
             positions: RefCell::default(),
             maintenance: Cell::default(),
+            wants_pause: Cell::default(),
+            pause: Pause::default(),
         }
     }
 
@@ -70,7 +76,15 @@ impl PlannedLoad {
 
     async fn operate(&self, mut client: Client) {
         let mut applied = None;
+        let mut is_paused = false;
         loop {
+            if self.wants_pause.get() != is_paused {
+                is_paused = !is_paused;
+                match is_paused {
+                    true => self.pause.begin(&self.shared, &mut client).await,
+                    false => self.pause.end(&self.shared, &mut client).await,
+                }
+            }
             let wanted = self.maintenance.get();
             if wanted != applied {
                 maintenance::set(&mut client, &wanted.map(|id| id.to_string()).unwrap_or_default()).await;
@@ -101,10 +115,11 @@ impl PlannedLoad {
     async fn receive(&self, mut client: Client) {
         loop {
             let request = json!({ "WaitTimeSeconds": 1, "AttributeNames": ["ApproximateReceiveCount"] });
+            let requested_ms = self.shared.env.wall_ms();
             let (_, response) =
                 sqs::exchange(client.random_node(), "ReceiveMessage", request).await.unwrap_or_default();
             for message in response["Messages"].as_array().into_iter().flatten() {
-                self.on_delivery(sqs::parse(message).expect("a message of this run"));
+                self.on_delivery(sqs::parse(message).expect("a message of this run"), requested_ms);
             }
             random_sleep(&mut client.rng, 20).await;
         }
@@ -127,22 +142,33 @@ impl PlannedLoad {
                 topics: vec![ShareFetchTopic { topic_id, partitions: vec![ShareFetchPartition::default()] }],
                 ..ShareFetchRequest::default()
             };
+            let requested_ms = self.shared.env.wall_ms();
             let response = client.request(leader.node, &request, 1).await.ok();
             let partition = response.and_then(|mut response| response.responses.pop()?.partitions.pop());
             let Some(partition) = partition.filter(|partition| partition.error_code == 0) else {
                 client.invalidate_leader(&key);
                 continue;
             };
+            if partition.acquired_records.is_empty() {
+                self.pause.on_empty_poll(requested_ms);
+            }
             let mut sent = Replica::default();
             sent.add_batches(&partition.records.unwrap_or_default().into_bytes()).expect("whole batches");
             for run in partition.acquired_records {
                 let value = sent.records[&run.first_offset].value.expect("a job of this run");
-                self.on_delivery(Delivery { position: (0, run.first_offset), count: run.delivery_count, value });
+                let delivery = Delivery { position: (0, run.first_offset), count: run.delivery_count, value };
+                self.on_delivery(delivery, requested_ms);
             }
         }
     }
 
-    fn on_delivery(&self, delivery: Delivery) {
+    fn on_delivery(&self, delivery: Delivery, requested_ms: i64) {
+        if self.pause.covers(requested_ms) {
+            self.shared
+                .history
+                .borrow_mut()
+                .violation(self.shared.now(), format!("{delivery:?} came during the pause"));
+        }
         self.waiting.borrow_mut().remove(&delivery.value);
         self.received.borrow_mut().insert(delivery.value);
         if !self.positions.borrow_mut().insert(delivery.position) || delivery.count != 1 {

@@ -85,7 +85,7 @@ impl QueueLoad {
             if outcome == TxnOutcome::Committed {
                 self.history.borrow_mut().produced.extend(values);
             }
-            if self.is_paused.get() {
+            if self.is_restoring.get() {
                 // The backup must have the markers.
                 producer.init(&self.shared, &mut client).await;
             }

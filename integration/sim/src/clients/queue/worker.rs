@@ -1,7 +1,7 @@
 //! A consumer of the queue. It accepts, releases, rejects or abandons its records, and checks each delivery.
 //!
-//! No record arrives early, expired or filtered. With key order, a key has one consumer at a time and its offsets
-//! ascend. With a single active consumer, the partition has one. No record is accepted twice, or handed
+//! No record arrives early, expired, filtered or during a pause. With key order, a key has one consumer at a time and
+//! its offsets ascend. With a single active consumer, the partition has one. No record is accepted twice, or handed
 //! out while its lock lasts. In a healthy cluster, no due record waits while a worker is idle.
 
 use std::collections::BTreeMap;
@@ -99,6 +99,7 @@ impl QueueLoad {
         let rules = [
             (now_ms < job.timestamp_ms + job.delay_ms, "before it is due"),
             (job.is_filtered, "despite the filter"),
+            (self.pause.covers(requested_ms) && !is_resumed, "during the pause"),
             (count > DELIVERY_LIMIT, "beyond the delivery limit"),
             (history.delivered.insert(position, value).is_some_and(|before| before != value), "with another value"),
             (clocks_agree && has_expired, "after it expired"),
@@ -143,6 +144,7 @@ impl Session<'_> {
         let (load, requested_ms) = (self.load, self.load.shared.env.wall_ms());
         let deliveries = self.fetch().await?;
         if deliveries.is_empty() {
+            load.pause.on_empty_poll(requested_ms);
             return Some(());
         }
         self.note(format_args!(

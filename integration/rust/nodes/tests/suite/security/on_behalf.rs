@@ -293,7 +293,7 @@ const NO_RECORDS: &str = "
     queue.delay.ms queue.sqs.created.ms queue.sqs.deduplication.by.content queue.sqs.deduplication.scope
     queue.sqs.hide.received queue.sqs.max.message.bytes queue.sqs.modified.ms queue.sqs.receive.wait.ms
     queue.sqs.redrive.allow.policy queue.sqs.tags queue.sqs.throughput.limit
-    queue.ordering queue.retry.backoff.jitter queue.retry.backoff.max.ms queue.retry.backoff.ms
+    queue.ordering queue.paused queue.retry.backoff.jitter queue.retry.backoff.max.ms queue.retry.backoff.ms
     queue.retry.backoff.multiplier queue.single.active.consumer share.heartbeat.interval.ms share.isolation.level
     share.partition.max.record.locks share.renew.acknowledge.enable share.session.timeout.ms
     consumer.assignment.interval.ms share.assignment.interval.ms
