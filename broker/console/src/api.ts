@@ -19,8 +19,9 @@ export function toFailure(error: unknown): Failure {
   return { kind: "invalid", code: null, message: error instanceof Error ? error.message : String(error) };
 }
 
-/** Appends a query string. Names travel there because browsers rewrite path segments such as "..". */
-export const url = (path: string, query: Record<string, string>) => `${path}?${new URLSearchParams(query)}`;
+/** Adds query parameters. Names travel there because browsers rewrite path segments such as "..". */
+export const url = (path: string, query: Record<string, string>) =>
+  `${path}${path.includes("?") ? "&" : "?"}${new URLSearchParams(query)}`;
 
 export async function call<T>(method: string, path: string, body?: unknown, signal?: AbortSignal): Promise<T> {
   let response: Response, result: unknown;

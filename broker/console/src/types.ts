@@ -115,6 +115,8 @@ export interface ConfigEntry {
   name: string;
   value: string | null;
   source: string;
+  /** What `source` sets, if the broker uses another value. */
+  configured?: string;
   read_only: boolean;
   sensitive: boolean;
 }
@@ -253,6 +255,10 @@ export interface Plan {
 
 export interface User {
   name: string;
+  /** Changes with the password. */
+  id: string;
+  /** Whether the nodes log in as this user. */
+  is_node_login: boolean;
   credentials: { mechanism: string; iterations: number }[];
 }
 
@@ -360,6 +366,8 @@ export interface QueueConfig {
 }
 
 export interface Queue extends QueueSummary {
+  /** Changes if the queue gets other topics. */
+  id: string;
   partitions: QueuePartition[];
   configs: QueueConfig[];
   /** Why `configs` is incomplete. */
@@ -393,6 +401,8 @@ export interface DeletedTopic {
   expires_ms: number;
   offline_partitions: number[];
   incomplete_partitions: number[];
+  /** The size of one copy on the brokers' disks. */
+  bytes: number | null;
 }
 
 export interface Subject {

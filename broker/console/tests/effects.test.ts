@@ -62,9 +62,9 @@ test("a user who cannot see a queue's topic or the disks is told neither zero no
   await guest.see("its figures are unknown");
   assert.doesNotMatch(await guest.page.locator("main").innerText(), /Depth\s+0|no dead-letter topic/i);
   await guest.press("Purge");
-  await guest.see("an unknown number of waiting jobs");
-  await guest.press("Purge");
   await guest.see("a purge needs Read on its topic");
+  assert.ok(await guest.page.locator("dialog button.primary").isDisabled());
+  assert.equal((await node.callAs("guest", "POST", "queue/purge?name=jobs", { confirmed: true })).status, 403);
   assert.equal((await node.call("GET", "queue?name=jobs")).depth, 3);
 });
 
@@ -79,7 +79,7 @@ test("a reset and a purge say which jobs go, and a setting cannot be typed twice
   assert.match(errors, /drops up to 3 waiting jobs/);
   await tab.go("queue?name=jobs");
   await tab.press("Purge");
-  await tab.see("3 waiting jobs now. This discards all, also those that arrive");
+  await tab.see("3 waiting jobs now. Discard all, also those that arrive");
   await tab.press("Cancel");
   await tab.press("Change settings");
   await tab.fill({ "Most deliveries": "3", "Other configs": "share.delivery.count.limit=4" });
@@ -115,6 +115,7 @@ test("the deletion of an ACL warns of the loss of your own Alter", async () => {
   await node.call("POST", "acls", [acl]);
   assert.match(await warnings("ada", "DELETE", "acls?dry_run=true", [acl]), /Alter/);
   assert.equal((await node.callAs("ada", "GET", "acls")).status, 200);
+  assert.match(await warnings("ada", "DELETE", "user?name=ada&dry_run=true"), /You are logged in as ada/);
 });
 
 test("a change that a mirror would undo says so, also to a team", async () => {
@@ -144,6 +145,14 @@ test("a change that a mirror would undo says so, also to a team", async () => {
   assert.match(await warnings("admin", "DELETE", "acls?dry_run=true", [acl]), /Mirror old restores the ACLs/);
   await tab.go("topic?name=copy");
   await tab.see("Mirror old copies topic copy");
+  await eventually(async () => {
+    assert.match((await tab.buttons()).join(), /Delete topic/);
+    assert.doesNotMatch((await tab.buttons()).join(), /Produce|Add partitions/);
+  });
+  await tab.page.getByTitle("Open", { exact: true }).first().click();
+  await tab.press("Send again");
+  await tab.page.locator("dialog button.primary:disabled").waitFor();
+  await tab.press("Cancel");
   await tab.go("group?name=readers");
   await tab.see("the mirror undoes a reset or a deletion");
   await command(node, "mirror", "promote", "old", "-y");
@@ -237,10 +246,19 @@ test("a queue's form warns of its topic's retention first, and a script is not a
   await tab.press("Change settings");
   await tab.fill({ "Other configs": "queue.topics=jobs\nretention.ms=3" });
   await tab.press("Save");
-  await tab.see(/retention\.ms=3 means 3 milliseconds.*Topic jobs loses what is older/);
+  await tab.see(/retention\.ms=3 means 3 milliseconds\. For days, write 3d\. Apply it/);
   await tab.fill({ "Other configs": "queue.topics=jobs\nretention.ms=30d" });
   assert.deepEqual(await tab.page.locator("dialog button.primary").allTextContents(), ["Save"]);
   await tab.press("Cancel");
+  const edit = (configs: object) => warnings("admin", "PATCH", "configs?topic=jobs&dry_run=true", configs);
+  await command(node, "queue", "receive", "jobs");
+  await eventually(async () =>
+    assert.match(await edit({ "retention.ms": "3" }), /except a queue's unfinished jobs: up to 1 record now/),
+  );
+  assert.match(
+    await edit({ "retention.ms": "3", "queue.enable": "false", "queue.strict.headers": null }),
+    /can then delete unf.*: up to 3 records/s,
+  );
   const created = await node.call("POST", "queues", { name: "brief", configs: { "retention.ms": "3" } });
   assert.match(created.notes.join(), /means 3 milliseconds/);
   assert.match((await attempt(node, "queue", "alter", "brief", "-c", "retention.ms=4")).errors, /means 4 milli/);
@@ -255,18 +273,23 @@ test("a broker's own setting says what it does", async () => {
   assert.match(await edit("deleted.topic.retention.ms"), /The longest deleted\.topic\.retention\.ms/);
 });
 
-test("a topic that was created again is shown again, and so is an undelete under a new name", async () => {
+test("a topic that was created again is not deleted, and an undelete under a new name is shown again", async () => {
   await node.call("POST", "topics", { name: "swap" });
   await tab.go("topic?name=swap");
   await tab.press("Delete topic");
   await tab.see("Its id is");
+  // A poll between the two steps would close the dialog.
+  await tab.page.route(/topic\?name=swap$/, (route) =>
+    route.request().method() === "GET" ? undefined : route.continue(),
+  );
   await command(node, "topic", "delete", "swap", "-y");
   await node.call("POST", "topics", { name: "swap" });
   const { id } = await node.call("GET", "topic?name=swap");
   await tab.page.locator("dialog input").fill("swap");
   await tab.press("Delete");
-  await tab.see(`Its id is ${id}`);
+  await tab.see("deleted and created again");
   await tab.press("Cancel");
+  await tab.page.unrouteAll();
   assert.equal((await node.call("GET", "topic?name=swap")).id, id);
 
   const deleted = (await node.call("GET", "deleted-topics")).find((it: { name: string }) => it.name === "swap");

@@ -129,7 +129,7 @@ test("a dead letter of an aborted job is marked, and deleting its group counts t
   await tab.press("Cancel");
   await tab.go("group?name=jobs");
   await tab.press("Delete group");
-  await tab.see("This group is a queue with 2 waiting jobs.");
+  await tab.see("it is a queue, whose jobs would reach no worker");
   await tab.press("Cancel");
 });
 

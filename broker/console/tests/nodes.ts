@@ -207,19 +207,32 @@ export async function startCluster(roles: string[], settings: Settings = {}) {
   return Promise.all(nodes.map((node) => node.start()));
 }
 
-/** Runs a goatq command against a node of `startCluster`, as the super user. */
-export async function attempt(node: Node, ...args: string[]) {
+function asSuperUser(node: Node) {
   const properties = [
     "security.protocol=SASL_PLAINTEXT",
     "sasl.mechanism=SCRAM-SHA-256",
     `sasl.jaas.config=${SECURITY["sasl.jaas.config"]}`,
   ];
-  const child = background(GOATQ, [
-    ...args,
-    "-b",
-    `127.0.0.1:${node.kafkaPort}`,
-    ...properties.flatMap((property) => ["-X", property]),
-  ]);
+  return ["-b", `127.0.0.1:${node.kafkaPort}`, ...properties.flatMap((property) => ["-X", property])];
+}
+
+/** Like `attempt`, on a terminal. Waits for the command's question. The result confirms it, and returns the output. */
+export async function asked(node: Node, ...args: string[]) {
+  const line = [GOATQ, ...args, ...asSuperUser(node)].map((word) => `'${word}'`).join(" ");
+  const child = background("script", ["--quiet", "--command", line, "/dev/null"]);
+  let output = "";
+  child.stdout.on("data", (bytes) => (output += String(bytes)));
+  await eventually(() => assert.match(output, /\? \[y/i));
+  return async () => {
+    child.stdin.write("y\n");
+    await once(child, "close");
+    return output;
+  };
+}
+
+/** Runs a goatq command against a node of `startCluster`, as the super user. */
+export async function attempt(node: Node, ...args: string[]) {
+  const child = background(GOATQ, [...args, ...asSuperUser(node)]);
   const [output, errors, [code]] = await Promise.all([text(child.stdout), text(child.stderr), once(child, "exit")]);
   return { output, errors, code };
 }

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { after, afterEach, before, beforeEach, test } from "node:test";
 import type { Browser, Route } from "playwright-core";
 import { launch, Tab, violations } from "./browser";
-import { allow, attempt, command, eventually, type Node, PASSWORD, startCluster, stopAll } from "./nodes";
+import { allow, asked, attempt, command, eventually, type Node, PASSWORD, startCluster, stopAll } from "./nodes";
 
 let browser: Browser, nodes: Node[], node: Node, tab: Tab;
 
@@ -110,7 +110,7 @@ const CASES: Case[] = [
   deny({ topic: "a b" }, /^refused.*matches no topic/),
   deny({ host: "10.0.0.0/99" }, /^refused.*matches no host/),
   move([2, 3, 1], /"changes":\[\]/),
-  [["user", "delete", "admin"], "DELETE", "user?name=admin", undefined, /You are logged in as admin/],
+  [["user", "delete", "admin"], "DELETE", "user?name=admin", undefined, /^refused.*Give the nodes another user/],
   deny({ principal: "user:bob" }, /deny User:bob at/),
   deny({ principal: "User: bob" }, /^refused.*matches no principal/),
   deny({ topic: "shop " }, /^refused.*remove the spaces/),
@@ -146,7 +146,7 @@ test("a command and its route give the same plan and warnings, or the same refus
   assert.deepEqual(await node.call("GET", "acls"), [ROLE_ACL]);
   assert.deepEqual(await node.call("GET", "roles"), [{ name: "contractors", members: ["User:eve"], acls: [ROLE_ACL] }]);
   assert.deepEqual((await partitionOf("orders")).replicas, [2, 3, 1]);
-  assert.equal((await node.callAs("admin", "DELETE", "group?name=any&dry_run=true")).status, 400);
+  assert.equal((await node.callAs("admin", "DELETE", "deleted-topic?id=any&dry_run=true")).status, 400);
   assert.equal((await node.callAs("admin", "DELETE", "topic?name=orders&dry-run=true")).status, 400);
   assert.equal((await node.callAs("admin", "POST", "topics?dry_run=true", { name: "orders" })).status, 409);
   const { errors } = await attempt(node, "topic", "alter", "orders", "-r", "1", "--dry-run");
@@ -174,7 +174,11 @@ test("a page applies a plan with warnings only after a confirmation, and shows u
   await tab.press("Cancel");
   await tab.go("users");
   await tab.press("Delete", "adminSCRAM");
-  await tab.see("You are logged in as admin.");
+  await tab.see("Give the nodes another user");
+  assert.ok(await tab.page.locator("dialog button.primary").isDisabled());
+  await tab.press("Cancel");
+  await tab.press("Change password", "adminSCRAM");
+  await tab.see("The nodes log in as this user.");
   await tab.press("Cancel");
 });
 
@@ -212,13 +216,24 @@ test("a move shows its bytes, its form holds the target, and a revert keeps the 
   await tab.go("reassignments");
   await tab.row(/images.* of 2\.\d MB/).waitFor();
   await tab.press("Revert", "images");
-  await tab.see("Return images-0 to brokers 2, 3.");
+  await tab.see("Its replicas will be 2, 3, in this order. Broker 2 stays the leader.");
   await tab.press("Revert");
   await tab.see("No reassignments in progress");
   const { leader, replicas } = await partitionOf("images");
   assert.deepEqual({ leader, replicas }, { leader: 2, replicas: [2, 3] });
   await tab.go("topic?name=images");
   await tab.see("2 partitions · replication factor 2 ·");
+
+  // The leader is not the first replica.
+  await command(node, "cluster", "move", "images:0", "--to", "3,2");
+  await node.call("POST", "reassignments?topic=images", { partition: 0, replicas: [3, 1] });
+  const { changes, warnings } = await node.call("DELETE", "reassignments?topic=images&dry_run=true", { partition: 0 });
+  await node.call("DELETE", "reassignments?topic=images", { partition: 0 });
+  const after = await partitionOf("images");
+  assert.ok(
+    changes[0].endsWith(`be ${after.replicas.join(", ")}, in this order. Broker ${after.leader} stays the leader.`),
+  );
+  assert.match(warnings[0], /before the move is unknown/);
 });
 
 test("a deletion says whether it is final, whichever node receives it", async () => {
@@ -240,6 +255,23 @@ test("a deletion says whether it is final, whichever node receives it", async ()
   await tab.press("Undelete", "mail");
   await tab.see("Retention by time resumes");
   await tab.press("Cancel");
+  await tab.row(/^mailComplete1\d+ B/).waitFor();
+  await tab.press("Purge", /^mailComplete/);
+  await tab.see(/One copy of them has \d+ B/);
+  await tab.press("Cancel");
+  assert.match(await command(node, "topic", "undelete"), /complete +\d+ B/);
+});
+
+test("a broker's page tells its own value from the one in effect", async () => {
+  await node.call("PATCH", "configs?broker=1", { "deleted.topic.retention.ms": "1m" });
+  await tab.go("broker?name=1");
+  await tab.fill({ "Search configs": "deleted.topic.retention.ms" });
+  await tab.row(/3600000.* is in effect instead of 60000/).waitFor();
+  await tab.press("Edit", /^deleted\.topic\.retention/);
+  assert.equal(await tab.page.locator("dialog input").inputValue(), "60000");
+  await tab.press("Cancel");
+  const listed = await command(node, "cluster", "config", "list", "--broker", "1");
+  assert.match(listed, /broker +3600000 \(in effect instead of 60000\)/);
 });
 
 test("a broker's page changes the default of all brokers", async () => {
@@ -248,7 +280,7 @@ test("a broker's page changes the default of all brokers", async () => {
   await tab.press("Edit", /^message\.max\.bytes/);
   await tab.fill({ Value: "2MiB" });
   await tab.press("Save");
-  await tab.see("Updated message.max.bytes for all brokers.");
+  await tab.see("Updated message.max.bytes for all brokers without a value of their own.");
   await eventually(async () =>
     assert.match(
       await command(node, "cluster", "config", "list", "--broker", "3"),
@@ -304,7 +336,7 @@ test("a live tail follows new partitions, and a phone can open its records", asy
   await tab.page.setViewportSize({ width: 1360, height: 800 });
 });
 
-test("with one node down, a move to it is stuck, a purge reports its part, and the risks have a time", async () => {
+test("with one node down, a move to it is stuck, a purge and a trim report their part, and the risks have a time", async () => {
   await node.call("POST", "topics", { name: "jobs", partitions: 3, replication_factor: 1 });
   for (const partition of [0, 1, 2])
     await command(node, "cluster", "move", `jobs:${partition}`, "--to", `${partition + 1}`);
@@ -312,6 +344,7 @@ test("with one node down, a move to it is stuck, a purge reports its part, and t
   for (const partition of [0, 1, 2]) await produce("jobs", 100, { value: "job", partition });
   await createOn("single", "1");
   await createOn("shrinking", "1,2,3");
+  const confirmTrim = await asked(node, "topic", "trim", "jobs", "--before", "end", "--wait", "1s");
   assert.equal(await nodes[2].end("TERM"), 0);
   await eventually(() => node.call("POST", "reassignments?topic=single", { partition: 0, replicas: [3] }));
   // This move copies nothing, and waits for a replica that stays.
@@ -324,6 +357,9 @@ test("with one node down, a move to it is stuck, a purge reports its part, and t
   assert.match((await node.call("POST", "queue/purge?name=jobs", {})).question, /at least 200 waiting jobs/);
   const purge = await node.callAs("admin", "POST", "queue/purge?name=jobs", { confirmed: true });
   assert.match(purge.body, /purged 200 jobs, but not all/i);
+  assert.match(await confirmTrim(), /trimmed 2 of 3 partitions, but not all/);
+  const absent = await node.call("PATCH", "configs?cluster=true&dry_run=true", { "message.max.bytes": "3MiB" });
+  assert.deepEqual(absent.warnings, ["Broker 3 does not respond. If it has a value of its own, it keeps that."]);
   await tab.follow("Overview");
   await tab.press("Check for risks");
   await tab.see(/Checked at \d\d:\d\d/);

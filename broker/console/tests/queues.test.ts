@@ -93,9 +93,23 @@ test("a search covers all dead letters and their whole values, and only its matc
   await tab.press("Redrive");
   await tab.press("Redrive");
   await tab.see("Sent 2 jobs back to the queue.");
-  await tab.see("Ever dead-lettered");
+  await tab.see("Dead-lettered since reset");
   await eventually(async () => assert.equal((await node.call("GET", "queue?name=bulk")).depth, 2));
   assert.doesNotMatch((await node.request("/metrics")).body, /consumergroup_lag\w*\{consumergroup="bulk"/);
+  await tab.go("queue?name=mail");
+});
+
+test("a redrive says that it leaves out a chosen letter that has left the list", async () => {
+  await command(node, "queue", "create", "trimmed");
+  await command(node, "queue", "send", "trimmed", "first", "second", "--ttl", "0");
+  await eventually(async () => assert.equal((await node.call("GET", "queue?name=trimmed")).dead_lettered, 2));
+  await tab.go("queue?name=trimmed");
+  await tab.press("Choose all 2");
+  await command(node, "topic", "trim", "dlq.trimmed", "--before", "1", "-y");
+  await tab.press("Redrive");
+  await tab.see("It leaves out 1 chosen letter");
+  await tab.press("Redrive");
+  await tab.see("Sent 1 job back to the queue.");
   await tab.go("queue?name=mail");
 });
 

@@ -5,6 +5,7 @@
 mod call;
 mod changes;
 mod connector;
+mod identity;
 mod produce;
 mod queues;
 mod range;

@@ -23,8 +23,29 @@ const set = (path: string, key: string, value: string | null): Planned => ({
   method: "PATCH",
   path,
   body: { [key]: value },
-  done: `Updated ${key}${path === CLUSTER ? " for all brokers" : ""}.`,
+  done: `Updated ${key}${path === CLUSTER ? " for all brokers without a value of their own" : ""}.`,
 });
+
+function fallback(kind: "topic" | "broker", { source }: ConfigEntry) {
+  if (kind === "topic") return "The topic will use the brokers' default instead.";
+  if (source === "broker") return "The broker will use the cluster's value, its file's or the default instead.";
+  return "Each broker without a value of its own will use its file's or the default instead.";
+}
+
+function EntryValue(entry: ConfigEntry) {
+  if (entry.sensitive) return <span class="muted">hidden</span>;
+  return (
+    <>
+      <ConfigValue {...entry} />
+      {entry.configured !== undefined && (
+        <>
+          <span class="muted"> is in effect instead of </span>
+          <ConfigValue name={entry.name} value={entry.configured} />
+        </>
+      )}
+    </>
+  );
+}
 
 export function Configs({ kind, name }: { kind: "topic" | "broker"; name: string }) {
   const path = url("configs", { [kind]: name });
@@ -36,7 +57,7 @@ export function Configs({ kind, name }: { kind: "topic" | "broker"; name: string
       {(entry.source === kind || (kind === "broker" && entry.source === "cluster")) && (
         <Action label="Reset" title={`Reset ${entry.name}`} needs={needs}>
           <PlannedForm button="Reset" request={() => set(entry.source === kind ? path : CLUSTER, entry.name, null)}>
-            <p>{entry.source === kind ? `The ${kind}` : "All brokers"} will use the default instead.</p>
+            <p>{fallback(kind, entry)}</p>
           </PlannedForm>
         </Action>
       )}
@@ -49,13 +70,13 @@ export function Configs({ kind, name }: { kind: "topic" | "broker"; name: string
             {entry.sensitive ? (
               <input name="value" type="password" required />
             ) : (
-              <input name="value" defaultValue={entry.value ?? ""} />
+              <input name="value" defaultValue={entry.configured ?? entry.value ?? ""} />
             )}
           </Field>
           {kind === "broker" && (
             <Field label="Applies to">
               <select name="scope">
-                <option value="cluster">All brokers</option>
+                <option value="cluster">All brokers without a value of their own</option>
                 <option value="broker" {...(entry.source === kind && { defaultSelected: true })}>
                   Only broker {name}
                 </option>
@@ -79,7 +100,7 @@ export function Configs({ kind, name }: { kind: "topic" | "broker"; name: string
               text(
                 "Value",
                 (entry) => entry.value,
-                (entry) => (entry.sensitive ? <span class="muted">hidden</span> : <ConfigValue {...entry} />),
+                (entry) => <EntryValue {...entry} />,
               ),
               text(
                 "Source",

@@ -1,7 +1,7 @@
 // Forms and dialogs. The browser's <dialog> traps the focus, closes on Escape and returns the focus afterwards.
-import type { ComponentChildren as Children } from "preact";
-import { useId, useLayoutEffect, useRef, useState } from "preact/hooks";
-import { call, change, refresh, toFailure } from "../api";
+import { type ComponentChildren as Children, createContext } from "preact";
+import { useContext, useId, useLayoutEffect, useRef, useState } from "preact/hooks";
+import { call, change, refresh, toFailure, url } from "../api";
 import { words } from "../format";
 import { type Need, useAllowed } from "../rights";
 import type { Failure, Plan } from "../types";
@@ -153,23 +153,50 @@ export function Action({
   );
 }
 
+const Identity = createContext("");
+
+/** Binds the forms inside to a resource. One that is open cannot change a later resource of the same name. */
+export function Shown(props: {
+  kind: "topic" | "queue" | "user";
+  of?: { id: string; name: string };
+  children: Children;
+}) {
+  const { kind, of, children } = props;
+  return <Identity.Provider value={of ? `${kind}/${of.id}/${of.name}` : ""}>{children}</Identity.Provider>;
+}
+
+/** Returns a function that adds to a path what the page has shown when the form opened. */
+function useBinding() {
+  const [shown] = useState(useContext(Identity));
+  return (path: string) => (shown ? url(path, { shown }) : path);
+}
+
+/** Makes a form's change. */
+export type Send = typeof change;
+
 interface FormProps {
   button: string;
   destructive?: boolean;
   /** Outside a dialog there is nothing to cancel. */
   standalone?: boolean;
   /** Returns the confirmation to show, or null if the form has a further step. */
-  submit: (field: Fields) => Promise<string | null>;
+  submit: (field: Fields, send: Send) => Promise<string | null>;
+  /** Why the node would refuse the form as it is. */
+  refusal?: Failure;
+  /** Whether what the user must see first is still on its way. */
+  isLoading?: boolean;
   children: Children;
 }
 
-export function Form({ button, destructive, standalone, submit, children }: FormProps) {
+export function Form({ button, destructive, standalone, submit, refusal, isLoading, children }: FormProps) {
+  const bind = useBinding();
+  const send: Send = (method, path, body) => change(method, bind(path), body);
   const [state, setState] = useState<{ busy?: boolean; error?: Failure }>({});
   const run = async (form: HTMLFormElement) => {
     const title = form.closest("dialog")?.querySelector("h2")?.textContent ?? button;
     setState({ busy: true });
     try {
-      const confirmation = await submit(fieldsOf(form));
+      const confirmation = await submit(fieldsOf(form), send);
       setState({});
       if (confirmation === null) return;
       closeDialog(form);
@@ -191,14 +218,18 @@ export function Form({ button, destructive, standalone, submit, children }: Form
       }}
     >
       {children}
-      <Alert error={state.error} />
+      <Alert error={refusal ?? state.error} />
       <div class="row end">
         {!standalone && (
           <button type="button" onClick={(event) => closeDialog(event.currentTarget)}>
             {state.busy ? "Close" : "Cancel"}
           </button>
         )}
-        <button class={destructive ? "primary danger" : "primary"} aria-disabled={state.busy}>
+        <button
+          class={destructive ? "primary danger" : "primary"}
+          aria-disabled={state.busy}
+          disabled={isLoading || !!refusal}
+        >
           {button}
         </button>
       </div>
@@ -211,15 +242,20 @@ export interface Planned {
   method: string;
   path: string;
   body?: unknown;
-  done: string;
+  done: string | ((result: never) => string);
   after?: () => void;
 }
 
 const planOf = ({ method, path, body }: Omit<Planned, "done">) =>
-  call<Plan>(method, `${path}${path.includes("?") ? "&" : "?"}dry_run=true`, body);
+  call<Plan>(method, url(path, { dry_run: "true" }), body);
 
 /** The figures in a warning that change while records arrive. */
-const GROWING = /\d+ (record|unfinished job)s?|[\d.]+ \w*B goes now/g;
+const GROWING = /(\d+ and )?(\d+ of the )?\d+ (record|(unfinished |waiting )?job)s?|[\d.]+ \w*B goes now/g;
+
+/** Returns what a user must see again if it differs. */
+export const gist = (texts: string[]) => JSON.stringify(texts.map((text) => text.replace(GROWING, "")));
+
+const gistOf = ({ changes, warnings }: Plan) => gist([...changes, ...warnings]);
 
 export const GrowingCounts = () => <p class="muted">The change also affects what arrives until you confirm.</p>;
 
@@ -237,7 +273,7 @@ function PlanView({ plan: { changes, warnings } }: { plan: Plan }) {
   );
 }
 
-interface PlannedProps extends Omit<FormProps, "submit" | "children"> {
+interface PlannedProps extends Omit<FormProps, "submit" | "refusal" | "isLoading" | "children"> {
   request: (field: Fields) => Planned;
   /** A call that the fields do not change. Its plan is shown from the start. */
   known?: Omit<Planned, "done">;
@@ -249,33 +285,47 @@ interface PlannedProps extends Omit<FormProps, "submit" | "children"> {
 /** Asks the node for its plan first. A plan with warnings is applied only once the user has seen it. */
 export function PlannedForm({ button, destructive, request, known, alwaysAsks, children }: PlannedProps) {
   const [shown, setShown] = useState<Plan>();
+  const [refusal, setRefusal] = useState<Failure>();
+  const [isLoading, setLoading] = useState(!!known);
   const box = useRef<HTMLDivElement>(null);
+  const isEdited = useRef(false);
+  const bind = useBinding();
   useLayoutEffect(() => {
-    // The submission reports a failure.
-    if (known) planOf(known).then(setShown, () => undefined);
+    // After a failure that may pass, the submission tries again.
+    const refuse = (failure: Failure) =>
+      isEdited.current || ["unreachable", "failed", "throttled"].includes(failure.kind) || setRefusal(failure);
+    if (known)
+      void planOf(known)
+        .then(setShown, (error) => refuse(toFailure(error)))
+        .finally(() => setLoading(false));
   }, []);
-  const submit = async (field: Fields) => {
+  const edit = () => {
+    isEdited.current = true;
+    setRefusal(undefined);
+    if (!known) setShown(undefined);
+  };
+  const submit = async (field: Fields, send: Send) => {
     const planned = request(field);
-    const plan = await planOf(planned);
+    const plan = await planOf({ ...planned, path: bind(planned.path) });
     if (!box.current?.closest("dialog")?.open) {
       announce("Nothing was changed, because you closed the dialog.");
       return null;
     }
     if (plan.changes.length === 0) return "Nothing has changed, because it is so already.";
-    const gist = (it?: Plan) => JSON.stringify([it?.changes, it?.warnings.map((text) => text.replace(GROWING, ""))]);
-    if ((alwaysAsks || plan.warnings.length > 0 || (known && shown)) && gist(plan) !== gist(shown)) {
+    const needsLook = alwaysAsks || known || plan.warnings.length > 0 || shown !== undefined;
+    if (needsLook && (!shown || gistOf(plan) !== gistOf(shown))) {
       setShown(plan);
       return null;
     }
-    await change(planned.method, planned.path, planned.body);
+    const result = await send<never>(planned.method, planned.path, planned.body);
     planned.after?.();
-    return planned.done;
+    return typeof planned.done === "string" ? planned.done : planned.done(result);
   };
   const isAsking = !known && shown !== undefined;
   const isRisky = destructive || (isAsking && shown.warnings.length > 0);
   return (
-    <div ref={box} onInput={() => known || setShown(undefined)}>
-      <Form button={isAsking ? "Confirm" : button} destructive={isRisky} submit={submit}>
+    <div ref={box} onInput={edit}>
+      <Form button={isAsking ? "Confirm" : button} destructive={isRisky} {...{ refusal, isLoading }} submit={submit}>
         {known && shown && <PlanView plan={shown} />}
         {children}
         {isAsking && <PlanView plan={shown} />}

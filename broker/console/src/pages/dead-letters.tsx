@@ -1,7 +1,7 @@
 // A queue's dead letters with their causes, and the redrive of chosen ones.
 import { useEffect, useState } from "preact/hooks";
-import { call, change, toFailure, url, useQuery } from "../api";
-import { Action, Form, fieldsOf } from "../components/forms";
+import { call, toFailure, url, useQuery } from "../api";
+import { Action, type Fields, Form, fieldsOf, type Send } from "../components/forms";
 import { Badge, Card, Empty, Loaded, Loading } from "../components/layout";
 import { number, Table, text } from "../components/table";
 import { announceFailure } from "../components/toast";
@@ -55,13 +55,13 @@ function Letters({
   const chosen = pending.filter((letter) => chosenIds.includes(id(letter)));
   const unlisted = chosenIds.filter((it) => !page.letters.some((letter) => id(letter) === it)).length;
   const uncommitted = chosen.filter((letter) => letter.transaction).length;
-  const redrive = async () => {
+  const redrive = async (_: Fields, send: Send) => {
     // The oldest goes first, which keeps the order of a key.
     const places = chosen.map(({ partition, offset }) => ({ partition, offset })).reverse();
     let [sent, unavailable] = [0, 0];
     for (let at = 0; at < places.length; at += MAX_PER_CALL) {
       const path = url("queue/redrive", { name: queue.name });
-      const totals = await change<RedriveTotals>("POST", path, places.slice(at, at + MAX_PER_CALL)).catch((error) => {
+      const totals = await send<RedriveTotals>("POST", path, places.slice(at, at + MAX_PER_CALL)).catch((error) => {
         throw sent > 0 ? new Error(`Sent ${plural(sent, "job")} back. Then: ${toFailure(error).message}`) : error;
       });
       sent += totals.sent;

@@ -3,7 +3,7 @@ import { change, url, useQuery } from "../api";
 import { Action, Field, type Fields, Form, PlannedForm } from "../components/forms";
 import { Alert, Badge, Card } from "../components/layout";
 import { actions, number, Table, text } from "../components/table";
-import { count, dateTime } from "../format";
+import { bytes, count, dateTime } from "../format";
 import { right } from "../rights";
 import type { DeletedTopic } from "../types";
 
@@ -53,8 +53,11 @@ function Actions({ topic }: { topic: DeletedTopic }) {
       <Action label="Purge" title={`Purge ${topic.name}`} kind="danger" needs={[right("delete", "topic", topic.name)]}>
         <Form button="Purge" destructive submit={purge}>
           <p>
-            This removes all records of the deleted topic <strong>{topic.name}</strong>, with the id {id}. Their number
-            is unknown. It cannot be undone.
+            This removes all records of the deleted topic <strong>{topic.name}</strong>, with the id {id}.{" "}
+            {topic.bytes === null
+              ? "Their size is unknown"
+              : `One copy of them has ${bytes(topic.bytes)} on the brokers`}
+            . It also removes any tiered records, and cannot be undone.
           </p>
         </Form>
       </Action>
@@ -77,6 +80,7 @@ export function DeletedTopics() {
             <Badge tone={problem(topic) ? "bad" : "good"}>{problem(topic) || "Complete"}</Badge>
           )),
           number("Partitions", (topic) => topic.partitions),
+          number("Size", (topic) => topic.bytes, bytes),
           text("Deleted", (topic) => time(topic.deleted_ms)),
           text("Expires", (topic) => time(topic.expires_ms)),
           actions((topic) => <Actions topic={topic} />),

@@ -1,7 +1,7 @@
 import { useMemo, useState } from "preact/hooks";
 import { call, change, url, useQuery } from "../api";
 import { Chart } from "../components/chart";
-import { Action, Field, type Fields, Form } from "../components/forms";
+import { Action, Field, type Fields, Form, PlannedForm } from "../components/forms";
 import { Alert, Card, Empty, Loaded, Page, Stats, Warning } from "../components/layout";
 import { MirrorNotes } from "../components/mirrored";
 import { PARTITION_COLUMNS, partitionId } from "../components/partitions";
@@ -10,8 +10,7 @@ import { number, Table, text } from "../components/table";
 import { compact, count, ids, plural } from "../format";
 import { lagHistory, recordLag } from "../lag";
 import { right } from "../rights";
-import type { Group, GroupOffset, Member, OffsetChange, Queue, ResetPlan } from "../types";
-import { waitingJobs } from "./queue-actions";
+import type { Group, GroupOffset, Member, OffsetChange, ResetPlan } from "../types";
 
 function ResetForm({ group: { name, offsets, members } }: { group: Group }) {
   const [plan, setPlan] = useState<ResetPlan>();
@@ -75,30 +74,18 @@ function ResetForm({ group: { name, offsets, members } }: { group: Group }) {
   );
 }
 
-function WaitingJobs({ group: { name, lag } }: { group: Group }) {
-  const { data: queue, error } = useQuery<Queue>(url("queue", { name }));
-  if (!queue && !error) return <p aria-busy="true">Counting the queue's jobs…</p>;
-  const uncounted = lag === null ? "an unknown number of waiting jobs" : plural(lag, "waiting job");
-  return <p class="notice warn">This group is a queue with {queue ? waitingJobs(queue, queue.depth) : uncounted}.</p>;
-}
-
 function GroupActions({ group }: { group: Group }) {
   const topics = [...new Set(group.offsets.map(({ topic }) => topic))];
-  const remove = async () => {
-    await change("DELETE", url("group", { name: group.name }));
-    location.hash = "#/groups";
-    return `Deleted group ${group.name}.`;
-  };
+  const deletion = { method: "DELETE", path: url("group", { name: group.name }) };
+  const remove = () => ({
+    ...deletion,
+    done: `Deleted group ${group.name}.`,
+    after: () => (location.hash = "#/groups"),
+  });
   return (
     <>
       <Action label="Delete group" kind="danger" needs={[right("delete", "group", group.name)]}>
-        <Form button="Delete" destructive submit={remove}>
-          <p>
-            This deletes <strong>{group.name}</strong> and its committed offsets.
-          </p>
-          {group.type === "share" && <WaitingJobs group={group} />}
-          <MirrorNotes of="group" name={group.name} />
-        </Form>
+        <PlannedForm button="Delete" destructive known={deletion} request={remove} />
       </Action>
       <Action
         label="Reset offsets"

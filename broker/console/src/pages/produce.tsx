@@ -1,7 +1,7 @@
 import { useState } from "preact/hooks";
-import { change, url } from "../api";
+import { url } from "../api";
 import { TypeOptions } from "../components/data-types";
-import { Action, Field, type Fields, Form, headerPairs, optionalNumber } from "../components/forms";
+import { Action, Field, type Fields, Form, headerPairs, optionalNumber, type Send } from "../components/forms";
 import { fromHex } from "../payload";
 import { right } from "../rights";
 import type { Part } from "../types";
@@ -37,10 +37,16 @@ interface EncodingProps {
 /** Asks how to encode the key or the value, and with which schema. */
 export function EncodingFields({ topic, part, encoding, setEncoding, hasSchema }: EncodingProps) {
   const [keepsSchema, setKeepsSchema] = useState(hasSchema ?? false);
+  const select = ({ value, form }: HTMLSelectElement) => {
+    // A null has no text, so the form must show none.
+    const text = form?.elements.namedItem(part) as HTMLInputElement | HTMLTextAreaElement | null;
+    if (text && value === "tombstone") text.value = "";
+    setEncoding(value);
+  };
   return (
     <div class="columns">
       <Field label={`Send the ${part} as`}>
-        <select name={`${part}-encoding`} value={encoding} onChange={(event) => setEncoding(event.currentTarget.value)}>
+        <select name={`${part}-encoding`} value={encoding} onChange={(event) => select(event.currentTarget)}>
           {Object.entries(ENCODINGS[part]).map(([name, label]) => (
             <option key={name} value={name}>
               {label}
@@ -74,36 +80,42 @@ export function EncodingFields({ topic, part, encoding, setEncoding, hasSchema }
   );
 }
 
-function NewEncoding({ topic, part }: { topic: string; part: Part }) {
+function NewPart({ topic, part }: { topic: string; part: Part }) {
   const [encoding, setEncoding] = useState("text");
-  return <EncodingFields {...{ topic, part, encoding, setEncoding }} />;
+  const onInput = () => encoding === "tombstone" && setEncoding("text");
+  return (
+    <>
+      {part === "key" ? (
+        <Field label="Key">
+          <input name="key" placeholder="None" autocomplete="off" onInput={onInput} />
+        </Field>
+      ) : (
+        <Field label="Value">
+          <textarea name="value" rows={5} placeholder={encoding === "tombstone" ? "null" : ""} onInput={onInput} />
+        </Field>
+      )}
+      <EncodingFields {...{ topic, part, encoding, setEncoding }} />
+    </>
+  );
 }
 
 export function Produce({ topic, partitions }: { topic: string; partitions: number }) {
-  const submit = async (field: Fields) => {
+  const submit = async (field: Fields, send: Send) => {
     const record = {
       partition: optionalNumber(field("partition")),
       key: field("key") ? payload(field, "key") : null,
       value: payload(field, "value"),
       headers: headerPairs(field("headers")).map(([key, value]) => ({ key, value })),
     };
-    const [written] = await change<[{ partition: number; offset: number }]>("POST", url("records", { topic }), [
-      record,
-    ]);
+    const [written] = await send<[{ partition: number; offset: number }]>("POST", url("records", { topic }), [record]);
     dispatchEvent(new Event("produced"));
     return `Produced to partition ${written.partition} at offset ${written.offset}.`;
   };
   return (
     <Action label="Produce" title="Produce a record" kind="primary" needs={[right("write", "topic", topic)]}>
       <Form button="Produce" submit={submit}>
-        <Field label="Key">
-          <input name="key" placeholder="None" autocomplete="off" />
-        </Field>
-        <NewEncoding topic={topic} part="key" />
-        <Field label="Value">
-          <textarea name="value" rows={5} />
-        </Field>
-        <NewEncoding topic={topic} part="value" />
+        <NewPart topic={topic} part="key" />
+        <NewPart topic={topic} part="value" />
         <div class="columns">
           <Field label="Headers, one per line">
             <textarea name="headers" rows={2} placeholder="name=value" />

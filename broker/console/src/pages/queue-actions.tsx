@@ -1,26 +1,28 @@
 // Creates, changes, pauses and purges queues.
 import type { ComponentChildren as Children } from "preact";
 import { useState } from "preact/hooks";
-import { change, url } from "../api";
+import { url } from "../api";
 import {
   Action,
   Field,
   type Fields,
   Form,
+  gist,
   GrowingCounts,
   optionalNumber,
   pairs,
   PlannedForm,
+  type Send,
 } from "../components/forms";
 import { plural } from "../format";
 import { right } from "../rights";
 import type { Queue, QueueOutcome } from "../types";
 
 const SETTINGS = [
-  { label: "Most deliveries", key: "share.delivery.count.limit", hint: "5" },
-  { label: "Lock duration (ms)", key: "share.record.lock.duration.ms", hint: "30000" },
+  { label: "Most deliveries", key: "share.delivery.count.limit", hint: "Cluster default" },
+  { label: "Lock duration (ms)", key: "share.record.lock.duration.ms", hint: "Cluster default" },
   { label: "Backoff (ms)", key: "queue.retry.backoff.ms", hint: "0", hintIfNew: "1000" },
-  { label: "Time to live (ms)", key: "queue.ttl.ms", hint: "None" },
+  { label: "Time to live (ms)", key: "queue.ttl.ms", hint: "The topic's, or none" },
 ];
 
 type Configs = Record<string, string | null>;
@@ -65,7 +67,7 @@ function changes(field: Fields, current: Configs): Configs {
   return Object.fromEntries(changed.map((name) => [name, wanted.get(name) ?? null]));
 }
 
-/** Sends a change. If the node asks first, the form shows the question, and only the same change confirms it. */
+/** Sends a change. If the node asks first, the form shows the question, and only the same question counts as confirmed. */
 function ConfirmingForm(props: {
   button: string;
   method: string;
@@ -74,14 +76,20 @@ function ConfirmingForm(props: {
   done: (field: Fields) => string;
   children: Children;
 }) {
-  const [asked, setAsked] = useState<{ question: string; body: string }>();
-  const submit = async (field: Fields) => {
+  const [asked, setAsked] = useState<{ text: string; body: string }>();
+  const submit = async (field: Fields, send: Send) => {
     const body = props.body(field);
-    const confirmed = asked?.body === JSON.stringify(body);
-    const { question, notes } = await change<QueueOutcome>(props.method, props.path, { ...body, confirmed });
+    const attempt = (confirmed: boolean) => send<QueueOutcome>(props.method, props.path, { ...body, confirmed });
+    // What the change does may differ by now, so the node asks again.
+    const { question, notes } = await attempt(false);
     if (question === null) return [props.done(field), ...notes].join(" ");
-    setAsked({ question, body: JSON.stringify(body) });
-    return null;
+    const text = [...notes, question].join(" ");
+    if (asked?.body !== JSON.stringify(body) || gist([asked.text]) !== gist([text])) {
+      setAsked({ text, body: JSON.stringify(body) });
+      return null;
+    }
+    const further = (await attempt(true)).notes.filter((note) => !notes.includes(note));
+    return [props.done(field), ...further].join(" ");
   };
   return (
     <Form button={asked ? "Confirm" : props.button} destructive={asked !== undefined} submit={submit}>
@@ -90,7 +98,7 @@ function ConfirmingForm(props: {
       </div>
       {asked && (
         <p role="alert" class="notice warn">
-          {asked.question}
+          {asked.text}
         </p>
       )}
       {asked && <GrowingCounts />}
@@ -128,6 +136,9 @@ export function CreateQueue() {
           </Field>
         </div>
         <SettingsFields current={{}} isNew />
+        <p class="muted">
+          This also sets up a topic for dead letters. If the queue's topic exists, its records become jobs.
+        </p>
       </ConfirmingForm>
     </Action>
   );
@@ -156,11 +167,6 @@ function SettingsForm({ queue: { name, configs } }: { queue: Queue }) {
   );
 }
 
-export function waitingJobs({ counted }: Queue, total: number) {
-  if (counted === "nothing") return "an unknown number of waiting jobs";
-  return `${counted === "part" ? "at least " : ""}${plural(total, "waiting job")}`;
-}
-
 function Switch({ name, label, done }: { name: string; label: "Pause" | "Resume"; done: string }) {
   const call = { method: "POST", path: url(`queue/${label.toLowerCase()}`, { name }) };
   return (
@@ -171,12 +177,8 @@ function Switch({ name, label, done }: { name: string; label: "Pause" | "Resume"
 }
 
 export function QueueActions({ queue }: { queue: Queue }) {
-  const purge = async () => {
-    const { purged, notes } = await change<QueueOutcome>("POST", url("queue/purge", { name: queue.name }), {
-      confirmed: true,
-    });
-    return [`Purged ${plural(purged ?? 0, "job")}.`, ...notes].join(" ");
-  };
+  const purge = { method: "POST", path: url("queue/purge", { name: queue.name }), body: { confirmed: true } };
+  const done = ({ purged, notes }: QueueOutcome) => [`Purged ${plural(purged ?? 0, "job")}.`, ...notes].join(" ");
   return (
     <>
       {queue.paused !== true && <Switch name={queue.name} label="Pause" done="Paused" />}
@@ -190,12 +192,9 @@ export function QueueActions({ queue }: { queue: Queue }) {
         kind="danger"
         needs={[right("read", "group", queue.name), ...queue.topics.map((topic) => right("read", "topic", topic))]}
       >
-        <Form button="Purge" destructive submit={purge}>
-          <p>
-            The queue has {waitingJobs(queue, queue.depth - queue.in_flight)} now. This discards all, also those that
-            arrive until it runs, without dead letters. Workers keep the jobs that they hold.
-          </p>
-        </Form>
+        <PlannedForm button="Purge" destructive known={purge} request={() => ({ ...purge, done })}>
+          <p>Workers keep the jobs that they hold.</p>
+        </PlannedForm>
       </Action>
     </>
   );

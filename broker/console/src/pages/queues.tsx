@@ -1,6 +1,6 @@
 import { url, useQuery } from "../api";
 import { ConfigValue } from "../components/configs";
-import { Allowed } from "../components/forms";
+import { Allowed, Shown } from "../components/forms";
 import { Badge, Card, Empty, Loaded, Page, Stats, Warning } from "../components/layout";
 import { GroupLink, TopicLink } from "../components/links";
 import { MirrorNotes } from "../components/mirrored";
@@ -22,7 +22,7 @@ const FIGURES: Column<Figures>[] = [
   total("Depth", (row) => row.depth),
   total("In flight", (row) => row.in_flight),
   total("Delayed", (row) => row.delayed),
-  total("Ever dead-lettered", (row) => row.dead_lettered),
+  total("Dead-lettered since reset", (row) => row.dead_lettered),
   number("Oldest age", (row) => row.oldest_age_ms, age),
 ];
 
@@ -86,53 +86,57 @@ const links = ({ name, consumers, counted, dead_letter_topic: topic }: Queue) =>
 export function QueuePage({ name }: { name: string }) {
   const query = useQuery<Queue>(url("queue", { name }), 2000);
   return (
-    <Page
-      title={name}
-      parent="Queues"
-      note={query.data && links(query.data)}
-      actions={query.data && <QueueActions queue={query.data} />}
-    >
-      <Loaded query={query}>
-        {(queue) => (
-          <>
-            {queue.paused && <Warning text="This queue is paused. Its workers get no new jobs until you resume it." />}
-            {warnings(queue)}
-            {queue.topics.map((topic) => (
-              <MirrorNotes key={topic} of="topic" name={topic} />
-            ))}
-            <Stats values={Object.fromEntries(FIGURES.map(({ title, cell }) => [title, cell?.(queue)]))} />
-            <Card title="Partitions">
-              <Table<QueuePartition>
-                rows={queue.partitions}
-                id={partitionId}
-                empty={<Empty title="No partitions" />}
-                columns={[...PARTITION_COLUMNS, ...FIGURES]}
-              />
-            </Card>
-            {queue.dead_letter_topic && <DeadLetters queue={queue} />}
-            <Card title="Settings">
-              {queue.hidden_configs?.map((text) => (
-                <Warning text={text} />
+    <Shown kind="queue" of={query.data}>
+      <Page
+        title={name}
+        parent="Queues"
+        note={query.data && links(query.data)}
+        actions={query.data && <QueueActions queue={query.data} />}
+      >
+        <Loaded query={query}>
+          {(queue) => (
+            <>
+              {queue.paused && (
+                <Warning text="This queue is paused. Its workers get no new jobs until you resume it." />
+              )}
+              {warnings(queue)}
+              {queue.topics.map((topic) => (
+                <MirrorNotes key={topic} of="topic" name={topic} />
               ))}
-              <Table<QueueConfig>
-                rows={queue.configs}
-                id={(config) => `${config.topic ?? ""} ${config.name}`}
-                empty={!queue.hidden_configs && <Empty title="No config is set" />}
-                columns={[
-                  text("Name", (config) => config.name),
-                  {
-                    title: "Value",
-                    class: "wrap",
-                    value: (config) => config.value,
-                    cell: (config) => <ConfigValue {...config} />,
-                  },
-                  text("Set on", ({ topic }) => (topic ? `Topic ${topic}` : "Group")),
-                ]}
-              />
-            </Card>
-          </>
-        )}
-      </Loaded>
-    </Page>
+              <Stats values={Object.fromEntries(FIGURES.map(({ title, cell }) => [title, cell?.(queue)]))} />
+              <Card title="Partitions">
+                <Table<QueuePartition>
+                  rows={queue.partitions}
+                  id={partitionId}
+                  empty={<Empty title="No partitions" />}
+                  columns={[...PARTITION_COLUMNS, ...FIGURES]}
+                />
+              </Card>
+              {queue.dead_letter_topic && <DeadLetters queue={queue} />}
+              <Card title="Settings">
+                {queue.hidden_configs?.map((text) => (
+                  <Warning text={text} />
+                ))}
+                <Table<QueueConfig>
+                  rows={queue.configs}
+                  id={(config) => `${config.topic ?? ""} ${config.name}`}
+                  empty={!queue.hidden_configs && <Empty title="No config is set" />}
+                  columns={[
+                    text("Name", (config) => config.name),
+                    {
+                      title: "Value",
+                      class: "wrap",
+                      value: (config) => config.value,
+                      cell: (config) => <ConfigValue {...config} />,
+                    },
+                    text("Set on", ({ topic }) => (topic ? `Topic ${topic}` : "Group")),
+                  ]}
+                />
+              </Card>
+            </>
+          )}
+        </Loaded>
+      </Page>
+    </Shown>
   );
 }

@@ -25,7 +25,12 @@ function Verdict({
     return <p class="notice">The subject is deleted. This schema brings it back, after version {deleted_version}.</p>;
   if (latest_version === null && is_compatible)
     return <p class="notice">This is the first version of a new subject.</p>;
-  if (is_compatible) return <p class="notice">The schema is compatible{level}.</p>;
+  if (is_compatible)
+    return (
+      <p class="notice">
+        The schema is compatible{level}. The latest version is {latest_version}.
+      </p>
+    );
   return (
     <div class="notice bad">
       The schema is {is_invalid ? "invalid" : `not compatible${level}`}:
@@ -45,8 +50,10 @@ function RegisterForm(props: { subject?: string; from?: Schema }) {
     const name = subject ?? field("subject").trim();
     const body = { schema_type: field("type"), schema: field("schema"), references: references(field("references")) };
     const input = JSON.stringify([name, body]);
-    if (!check?.is_compatible || check.input !== input) {
-      setCheck({ ...(await call<SchemaCheck>("POST", url("subject/check", { name }), body)), input });
+    // The subject may have got a version, or have been deleted, since the verdict that the form shows.
+    const latest = { ...(await call<SchemaCheck>("POST", url("subject/check", { name }), body)), input };
+    if (!latest.is_compatible || JSON.stringify(latest) !== JSON.stringify(check)) {
+      setCheck(latest);
       return null;
     }
     const { summary } = await change<{ summary: string }>("POST", url("subject", { name }), body);

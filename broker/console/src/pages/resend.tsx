@@ -1,7 +1,8 @@
 // Sends a shown record again. The request has only the edits: the node copies the rest from the log.
 import { useMemo, useState } from "preact/hooks";
-import { change, url } from "../api";
-import { Field, type Fields, Form, headerPairs, optionalNumber } from "../components/forms";
+import { url } from "../api";
+import { Field, type Fields, Form, headerPairs, optionalNumber, type Send } from "../components/forms";
+import { useMirrorNotes } from "../components/mirrored";
 import { UncommittedNotice } from "../components/uncommitted";
 import { fromHex, hex, isJson, isText, readableJson, toBytes } from "../payload";
 import type { KafkaRecord, Part, Payload, Resent } from "../types";
@@ -101,7 +102,9 @@ export function ResendForm({ topic, record }: { topic: string; record: KafkaReco
   const [target, setTarget] = useState(topic);
   const drafts = useMemo(() => ({ key: draftOf(record, "key"), value: draftOf(record, "value") }), [record]);
   const headers = record.headers.slice(0, MAX_LISTED_HEADERS);
-  const submit = async (field: Fields) => {
+  const [note] = useMirrorNotes("topic", topic) ?? [];
+  const refusal = note && target === topic ? { kind: "conflict", code: null, message: note } : undefined;
+  const submit = async (field: Fields, send: Send) => {
     const body = {
       from: { topic, partition: record.partition, offset: record.offset, timestamp: record.timestamp },
       key: edit(field, "key", drafts.key),
@@ -110,13 +113,13 @@ export function ResendForm({ topic, record }: { topic: string; record: KafkaReco
       partition: optionalNumber(field("partition")),
       keep_timestamp: field("timestamp") === "keep",
     };
-    const sent = await change<Resent>("POST", url("records/resend", { topic: target }), body);
+    const sent = await send<Resent>("POST", url("records/resend", { topic: target }), body);
     if (target === topic) dispatchEvent(new Event("produced"));
     const warning = sent.warning ? ` But ${sent.warning}.` : "";
     return `Sent to ${target}, partition ${sent.partition}, offset ${sent.offset}.${warning}`;
   };
   return (
-    <Form button="Send" destructive={!!record.transaction} submit={submit}>
+    <Form button="Send" destructive={!!record.transaction} refusal={refusal} submit={submit}>
       <UncommittedNotice transaction={record.transaction} isCopied />
       <div class="columns three">
         <Field label="To topic">

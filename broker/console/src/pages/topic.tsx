@@ -1,9 +1,9 @@
 import { useContext } from "preact/hooks";
-import { change, url, useQuery } from "../api";
+import { url, useQuery } from "../api";
 import { Configs } from "../components/configs";
-import { Action, Field, type Fields, Form, PlannedForm } from "../components/forms";
+import { Action, Field, type Fields, Form, PlannedForm, type Send, Shown } from "../components/forms";
 import { Badge, Card, IsCurrent, Loaded, Page } from "../components/layout";
-import { MirrorNotes } from "../components/mirrored";
+import { MirrorNotes, useMirrorNotes } from "../components/mirrored";
 import { actions, number, Table, text } from "../components/table";
 import { bytes, ids, plural, sum } from "../format";
 import { right } from "../rights";
@@ -16,8 +16,9 @@ import { Reassign } from "./reassignments";
 const TABS = { messages: "Messages", partitions: "Partitions", groups: "Consumers", configs: "Configs" };
 
 function TopicActions({ topic: { name, partitions } }: { topic: Topic }) {
-  const grow = async (field: Fields) => {
-    await change("PATCH", url("topic", { name }), { partitions: Number(field("total")) });
+  const isMirrored = !!useMirrorNotes("topic", name)?.length;
+  const grow = async (field: Fields, send: Send) => {
+    await send("PATCH", url("topic", { name }), { partitions: Number(field("total")) });
     return `Added partitions to ${name}.`;
   };
   const deletion = { method: "DELETE", path: url("topic", { name }) };
@@ -34,18 +35,20 @@ function TopicActions({ topic: { name, partitions } }: { topic: Topic }) {
           </Field>
         </PlannedForm>
       </Action>
-      <Action label="Add partitions" needs={[right("alter", "topic", name)]}>
-        <Form button="Add" submit={grow}>
-          <p>
-            The topic has {plural(partitions.length, "partition")}. Adding more changes which partition a key maps to,
-            and cannot be undone.
-          </p>
-          <Field label="New total">
-            <input name="total" type="number" min={partitions.length + 1} required />
-          </Field>
-        </Form>
-      </Action>
-      <Produce topic={name} partitions={partitions.length} />
+      {!isMirrored && (
+        <Action label="Add partitions" needs={[right("alter", "topic", name)]}>
+          <Form button="Add" submit={grow}>
+            <p>
+              The topic has {plural(partitions.length, "partition")}. Adding more changes which partition a key maps to,
+              and cannot be undone.
+            </p>
+            <Field label="New total">
+              <input name="total" type="number" min={partitions.length + 1} required />
+            </Field>
+          </Form>
+        </Action>
+      )}
+      {!isMirrored && <Produce topic={name} partitions={partitions.length} />}
     </>
   );
 }
@@ -113,33 +116,39 @@ export function TopicPage({
 }) {
   const query = useQuery<Topic>(url("topic", { name }));
   return (
-    <Page
-      title={name}
-      parent="Topics"
-      note={query.data && summary(query.data)}
-      actions={query.data && <TopicActions topic={query.data} />}
-    >
-      <Loaded query={query}>
-        {(topic) => (
-          <>
-            <MirrorNotes of="topic" name={name} />
-            {topic.min_isr_note && <p class="muted">{topic.min_isr_note}</p>}
-            <nav class="tabs" aria-label="Topic">
-              {Object.entries(TABS).map(([key, label]) => (
-                <a key={key} href={url("#/topic", { name, tab: key })} aria-current={key === tab ? "page" : undefined}>
-                  {label}
-                </a>
-              ))}
-            </nav>
-            {tab === "messages" && (
-              <Messages key={address} address={address} topic={name} partitions={topic.partitions.length} />
-            )}
-            {tab === "partitions" && <Partitions topic={topic} />}
-            {tab === "groups" && <GroupTable topic={name} />}
-            {tab === "configs" && <Configs kind="topic" name={name} />}
-          </>
-        )}
-      </Loaded>
-    </Page>
+    <Shown kind="topic" of={query.data}>
+      <Page
+        title={name}
+        parent="Topics"
+        note={query.data && summary(query.data)}
+        actions={query.data && !query.data.internal && <TopicActions topic={query.data} />}
+      >
+        <Loaded query={query}>
+          {(topic) => (
+            <>
+              <MirrorNotes of="topic" name={name} />
+              {topic.min_isr_note && <p class="muted">{topic.min_isr_note}</p>}
+              <nav class="tabs" aria-label="Topic">
+                {Object.entries(TABS).map(([key, label]) => (
+                  <a
+                    key={key}
+                    href={url("#/topic", { name, tab: key })}
+                    aria-current={key === tab ? "page" : undefined}
+                  >
+                    {label}
+                  </a>
+                ))}
+              </nav>
+              {tab === "messages" && (
+                <Messages key={address} address={address} topic={name} partitions={topic.partitions.length} />
+              )}
+              {tab === "partitions" && <Partitions topic={topic} />}
+              {tab === "groups" && <GroupTable topic={name} />}
+              {tab === "configs" && <Configs kind="topic" name={name} />}
+            </>
+          )}
+        </Loaded>
+      </Page>
+    </Shown>
   );
 }

@@ -1,7 +1,7 @@
 import type { ComponentChildren as Children } from "preact";
-import { change, url, useQuery } from "../api";
-import { Action, Field, type Fields, Form, PlannedForm } from "../components/forms";
-import { Card, Empty, Loaded, Page } from "../components/layout";
+import { url, useQuery } from "../api";
+import { Action, Field, type Fields, Form, PlannedForm, type Send, Shown } from "../components/forms";
+import { Card, Empty, Loaded, Page, Warning } from "../components/layout";
 import { actions, Table, text } from "../components/table";
 import { right } from "../rights";
 import type { Quota, User } from "../types";
@@ -12,9 +12,9 @@ const Password = () => (
   </Field>
 );
 
-function UserActions({ name, credentials }: User) {
-  const setPassword = async (field: Fields) => {
-    await change("PUT", url("user", { name }), {
+function UserActions({ name, id, credentials, is_node_login }: User) {
+  const setPassword = async (field: Fields, send: Send) => {
+    await send("PUT", url("user", { name }), {
       password: field("password"),
       mechanisms: credentials.map(({ mechanism }) => mechanism),
       iterations: Math.max(...credentials.map(({ iterations }) => iterations)),
@@ -24,9 +24,12 @@ function UserActions({ name, credentials }: User) {
   };
   const deletion = { method: "DELETE", path: url("user", { name }) };
   return (
-    <>
+    <Shown kind="user" of={{ id, name }}>
       <Action label="Change password" title={`Change the password of ${name}`} needs={[right("alter", "cluster")]}>
         <Form button="Save" submit={setPassword}>
+          {is_node_login && (
+            <Warning text="The nodes log in as this user. The cluster accepts only the password in their JAAS config, so change that first." />
+          )}
           <Password />
         </Form>
       </Action>
@@ -38,7 +41,7 @@ function UserActions({ name, credentials }: User) {
           request={() => ({ ...deletion, done: `Deleted user ${name}.` })}
         />
       </Action>
-    </>
+    </Shown>
   );
 }
 
@@ -61,9 +64,9 @@ export const QuotaTable = (props: { rows: Quota[]; empty: Children }) => (
 export function Users() {
   const users = useQuery<User[]>("users");
   const quotas = useQuery<Quota[]>("quotas");
-  const create = async (field: Fields) => {
+  const create = async (field: Fields, send: Send) => {
     const name = field("name").trim();
-    await change("PUT", url("user", { name }), { password: field("password"), is_new: true });
+    await send("PUT", url("user", { name }), { password: field("password"), is_new: true });
     return `Created user ${name}.`;
   };
   const button = (

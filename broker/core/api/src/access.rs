@@ -1,4 +1,4 @@
-//! Access, a private request: tells a client its own rights, explains a decision, and previews a change of roles.
+//! Access, a private request: tells a client its own rights, explains a decision, and previews changes.
 //!
 //! A client needs no right to ask about itself, and learns nothing about others that way.
 
@@ -8,13 +8,15 @@ mod impact;
 use bytes::Bytes;
 use goatq_auth::quotas::entity::{Entity, EntityName, parse_ip};
 use goatq_metadata::image::AclOperation;
+use goatq_metadata::topic_name::is_hidden;
 use goatq_net::Outcome;
 use goatq_protocol::message::describe_log_dirs::DescribableLogDirTopic;
 use goatq_protocol::wire::Versioned;
 use goatq_rpc::access::{AccessCall, AccessRequest, AccessResponse, Own, OwnQuota, VERSION};
 use goatq_rpc::mirror::{MirrorError, MirrorResponse};
 
-use super::{RequestContext, describe_log_dirs};
+use super::common::submit::WireError;
+use super::{RequestContext, alter_user_scram_credentials, describe_log_dirs, undelete};
 
 /// Has room for the most ACLs that one request may change.
 const MAX_REQUEST_BYTES: usize = 4 << 20;
@@ -42,7 +44,16 @@ async fn respond(cx: &RequestContext, body: Bytes) -> Result<MirrorResponse, Mir
             let work = move || impact::describe(&node, &connection, added, &removed);
             MirrorResponse::new(&Ok(cx.node.offload.run(work).await))
         }
+        AccessCall::Undelete { topic_id, name } => verdict(undelete::check(cx, topic_id, &name).map(drop)),
+        AccessCall::UserDeletion { user } => {
+            require_describe(cx, "A preview")?;
+            verdict(alter_user_scram_credentials::check_deletion(cx, &user))
+        }
     })
+}
+
+fn verdict(result: Result<(), WireError>) -> MirrorResponse {
+    MirrorResponse::new(&result.map_err(|(code, message)| MirrorError::new(code, message)))
 }
 
 fn require_describe(cx: &RequestContext, action: &str) -> Result<(), MirrorError> {
@@ -96,7 +107,14 @@ async fn sizes(cx: &RequestContext, only: Option<String>) -> Vec<(String, i32, i
     });
     let topics = describe_log_dirs::describe_all(cx, selection).await.into_iter().flat_map(|dir| dir.topics);
     let mut sizes = Vec::new();
-    for topic in topics.filter(|topic| cx.may_list_topic(&topic.name)) {
+    let may_list = |name: &str| {
+        if !is_hidden(name) {
+            return cx.may_list_topic(name);
+        }
+        let deletion = image.topics.any_by_name(name).and_then(|topic| image.topics.deletions().get(topic.id));
+        deletion.is_some_and(|deletion| cx.may_list_topic(deletion.name()))
+    };
+    for topic in topics.filter(|topic| may_list(&topic.name)) {
         sizes.extend(topic.partitions.iter().map(|it| (topic.name.to_string(), it.partition_index, it.partition_size)));
     }
     sizes

@@ -110,20 +110,27 @@ fn check_node_login(
     user: &str,
     changes: &[ConfigChange],
 ) -> Result<(), WireError> {
-    if !cx.node.sasl.users.config.is_node_login(user) {
-        return Ok(());
-    }
     let sets_other =
         |change: &ConfigChange| change.value.as_deref().is_some_and(|stored| is_foreign(cx, user, &change.key, stored));
-    let remedy = if changes.iter().any(sets_other) {
-        "Put the new password into the JAAS config of every node and restart them, and then repeat this change"
-    } else if deletes_user(image, user, changes) {
-        "Give the nodes another user in their JAAS config and restart them, and then repeat this change"
-    } else {
-        return Ok(());
-    };
-    let message =
-        format!("The listeners between nodes would still accept the configured password of {user}. {remedy}.");
+    if changes.iter().any(sets_other) {
+        return still_accepted(user, "Put the new password into the JAAS config of every node");
+    }
+    if deletes_user(image, user, changes) { check_deletion(cx, user) } else { Ok(()) }
+}
+
+/// Refuses to delete the user with which the nodes log in.
+pub(crate) fn check_deletion(cx: &RequestContext, user: &str) -> Result<(), WireError> {
+    if cx.node.sasl.users.config.is_node_login(user) {
+        return still_accepted(user, "Give the nodes another user in their JAAS config");
+    }
+    Ok(())
+}
+
+fn still_accepted(user: &str, remedy: &str) -> Result<(), WireError> {
+    let message = format!(
+        "The listeners between nodes would still accept the configured password of {user}. {remedy} and restart them, \
+         and then repeat this change."
+    );
     Err((ErrorCode::PolicyViolation, message.into()))
 }
 

@@ -75,10 +75,8 @@ async fn prepare(cx: &RequestContext, group: &ByteString) -> Result<(), WireErro
 /// Returns whether the group is a queue that reads an existing topic.
 async fn is_live_queue(cx: &RequestContext, group: &ByteString) -> Result<bool, WireError> {
     let image = cx.node.image();
-    let mut queue = GroupQueue::of(&image, group);
-    // Kafka's share groups have dead letters too (KIP-1191).
-    queue.dead_letters = None;
-    if queue.is_plain() {
+    let queue = GroupQueue::of(&image, group);
+    if !queue.keeps_group() {
         return Ok(false);
     }
     let found = match describe_share_group(cx, group).await {

@@ -64,9 +64,7 @@ fn topics(cx: &DescribeContext, dir_index: usize, dir: &LogDir) -> Vec<DescribeL
         if dir.health().stall().is_stalled() && log.is_locked_for(std::time::Duration::ZERO) {
             continue;
         }
-        let Some((topic, index)) = parse_partition_dir(log.name()).filter(|(topic, _)| !is_hidden(topic)) else {
-            continue;
-        };
+        let Some((topic, index)) = parse_partition_dir(log.name()) else { continue };
         let topic = ByteString::from(topic);
         if cx.requested.contains(&topic, index) {
             let end = cx.partitions.get(&topic, index).map_or(0, |partition| partition.high_watermark());
@@ -128,11 +126,12 @@ pub(crate) async fn handle(cx: &RequestContext, request: DescribeLogDirsRequest)
     if let Err(error) = cx.check_cluster(AclOperation::Describe) {
         return DescribeLogDirsResponse { error_code: error.code(), ..Default::default() };
     }
-    let results = describe_all(cx, request.topics).await;
+    let mut results = describe_all(cx, request.topics).await;
+    results.iter_mut().for_each(|dir| dir.topics.retain(|topic| !is_hidden(&topic.name)));
     DescribeLogDirsResponse { throttle_time_ms: 0, error_code: ErrorCode::None.code(), results }
 }
 
-/// Describes every directory. The caller checks the client's rights.
+/// Describes every directory, with the recoverable topics. The caller checks the client's rights.
 pub(crate) async fn describe_all(
     cx: &RequestContext,
     topics: Option<Vec<DescribableLogDirTopic>>,

@@ -11,7 +11,7 @@ use goatq_metadata::decide::topics::CreateTopicError;
 use goatq_metadata::decide::undelete::{
     PurgeTopics, UndeleteError, UndeleteTopic, UndeleteWithGrace, offline_partitions,
 };
-use goatq_metadata::image::{AclOperation, ResourceType};
+use goatq_metadata::image::{Acl, AclOperation, ResourceType};
 use goatq_metadata::record::TopicDeletionRecord;
 use goatq_metadata::topic_name;
 use goatq_net::{CloseReason, Outcome};
@@ -85,14 +85,28 @@ fn authorize(cx: &RequestContext, id: Uuid) -> Result<TopicDeletionRecord, WireE
     Ok(deletion)
 }
 
+/// Checks that the client may undelete a topic as `name`. Returns its deletion, and the DENY rules that the name needs.
+pub(crate) fn check(cx: &RequestContext, id: Uuid, name: &str) -> Result<(TopicDeletionRecord, Vec<Acl>), WireError> {
+    let deletion = authorize(cx, id)?;
+    cx.require_on_topic(AclOperation::Create, name, "An undelete")?;
+    cx.require_on_topic(AclOperation::Write, name, "An undelete")?;
+    if *deletion.name() == name {
+        return Ok((deletion, Vec::new()));
+    }
+    cx.require_on_topic(AclOperation::Read, deletion.name(), "An undelete under another name")?;
+    topic_name::check(name).map_err(|error| wire_error(&UndeleteError::Name(error.into())))?;
+    let denials = missing_denials(cx, &deletion, name)?;
+    Ok((deletion, denials))
+}
+
 async fn undelete(cx: &RequestContext, request: UndeleteRequest) -> Result<(), WireError> {
     let UndeleteRequest { topic_id, name, force, .. } = request;
-    let deletion = authorize(cx, topic_id)?;
-    cx.require_on_topic(AclOperation::Create, &name, "An undelete")?;
-    cx.require_on_topic(AclOperation::Write, &name, "An undelete")?;
-    if name != *deletion.name() {
-        cx.require_on_topic(AclOperation::Read, deletion.name(), "An undelete under another name")?;
-        copy_denials(cx, &deletion, &name).await?;
+    let (deletion, denials) = check(cx, topic_id, &name)?;
+    // The rules precede the undelete in the metadata, so no broker has the topic without them. They stay if the
+    // undelete fails, because another attempt may be relying on them.
+    if !denials.is_empty() {
+        submit_acl_change(cx, Ok(()), CreateAcls { acls: denials.clone() }, ErrorCode::PolicyViolation).await?;
+        denials.iter().for_each(|acl| cx.log_acl_change(acl, true));
     }
     let command = UndeleteTopic { deletion: (&deletion).into(), name: name.clone(), force };
     let now_ms = cx.node.clock.wall_ms();
@@ -103,35 +117,31 @@ async fn undelete(cx: &RequestContext, request: UndeleteRequest) -> Result<(), W
     Ok(())
 }
 
-/// Gives the new name the DENY rules of the old one. They precede the undelete in the metadata, so no broker has the
-/// topic without them. They stay if the undelete fails, because another attempt may be relying on them.
-async fn copy_denials(cx: &RequestContext, deletion: &TopicDeletionRecord, name: &str) -> Result<(), WireError> {
+/// Returns the DENY rules of the old name that the new one lacks, if the client may create them.
+fn missing_denials(cx: &RequestContext, deletion: &TopicDeletionRecord, name: &str) -> Result<Vec<Acl>, WireError> {
     let image = cx.node.image();
     let filter = AclFilter { resource_type: Some(ResourceType::Topic), allows: Some(false), ..AclFilter::default() };
     let denials: Vec<_> = filter.find(&image.acls).cloned().collect();
     let acls = escaped_denials(&denials, &[], deletion.name(), name);
     if acls.is_empty() || image.topics.id_of(name) == Some(deletion.topic_id) {
-        return Ok(());
+        return Ok(Vec::new());
     }
     // The rules must not land on other topics.
-    topic_name::check(name).map_err(|error| wire_error(&UndeleteError::Name(error.into())))?;
     if image.topics.by_name(name).is_some() {
         return Err(wire_error(&UndeleteError::Name(CreateTopicError::Exists(name.into()))));
     }
     if is_internal(name) {
         return Err(wire_error(&UndeleteError::Internal));
     }
-    let allowed = cx.check_cluster(AclOperation::Alter).map_err(|code| {
+    cx.check_cluster(AclOperation::Alter).map_err(|code| {
         let old = deletion.name();
         let message = format!(
             "Topic {name} must get the DENY rules of {old}, which needs Alter on the cluster. Undelete it under its \
              own name, or have an administrator create the same rules for {name}."
         );
         (code, message.into())
-    });
-    submit_acl_change(cx, allowed, CreateAcls { acls: acls.clone() }, ErrorCode::PolicyViolation).await?;
-    acls.iter().for_each(|acl| cx.log_acl_change(acl, true));
-    Ok(())
+    })?;
+    Ok(acls)
 }
 
 async fn purge(cx: &RequestContext, id: Uuid) -> Result<(), WireError> {

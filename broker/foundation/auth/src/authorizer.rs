@@ -19,7 +19,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytestring::ByteString;
 use goatq_metadata::format::Gate;
-use goatq_metadata::image::{Acl, AclOperation, AclsImage, MetadataImage, PatternType, ROLE_PREFIX, ResourceType};
+use goatq_metadata::image::{
+    Acl, AclOperation, AclsImage, GROUP_PREFIX, MetadataImage, PatternType, ROLE_PREFIX, ResourceType,
+};
 use parking_lot::RwLock;
 
 use super::groups::Groups;
@@ -36,6 +38,11 @@ const UNUSED_NAME: &str = "\u{10ffff}";
 pub const UNUSED_ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::BROADCAST);
 /// The cluster's ACL resource name.
 pub const CLUSTER: &str = "kafka-cluster";
+
+/// Returns whether a principal can be a member of a role: it is one user or one group.
+pub fn can_be_member(principal: &str) -> bool {
+    principal != WILDCARD_PRINCIPAL && (principal.starts_with("User:") || principal.starts_with(GROUP_PREFIX))
+}
 
 /// Authorizer settings, present if `authorizer.class.name` is set.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -78,7 +78,7 @@ impl Hash {
 /// The credential that the broker stores. It cannot be used to log in.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Credential {
-    pub(crate) salt: Vec<u8>,
+    pub salt: Vec<u8>,
     pub iterations: i32,
     stored_key: Vec<u8>,
     server_key: Vec<u8>,

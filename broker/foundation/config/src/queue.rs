@@ -219,6 +219,12 @@ impl GroupQueue {
     pub fn is_plain(&self) -> bool {
         *self == Self::default()
     }
+
+    /// Returns whether the broker refuses to delete the group while it reads a topic. Dead letters do not count,
+    /// because Kafka's share groups have them too (KIP-1191).
+    pub fn keeps_group(&self) -> bool {
+        !Self { dead_letters: None, ..self.clone() }.is_plain()
+    }
 }
 
 /// Returns how many records a queue of the group chooses among. This key alone does not make a queue.

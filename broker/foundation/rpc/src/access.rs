@@ -5,6 +5,7 @@ use std::net::IpAddr;
 
 use bytes::Bytes;
 use goatq_metadata::image::{Acl, AclOperation, ResourceType};
+use goatq_protocol::Uuid;
 use goatq_protocol::wire::Message;
 use serde::{Deserialize, Serialize};
 
@@ -31,12 +32,17 @@ pub struct AccessResponse {
 pub enum AccessCall {
     /// Returns the caller's [`Own`].
     Own,
-    /// Returns the topic, partition and bytes of this broker's replicas, as far as the caller may describe them.
+    /// Returns the topic, partition and bytes of this broker's replicas, as far as the caller may describe them. A
+    /// recoverable topic has its hidden name.
     Sizes { topic: Option<String> },
     /// Returns a [`Checked`].
     Check(Check),
     /// Returns one sentence for each thing that would stop working after this change of ACLs and memberships.
     Impact { added: Vec<Acl>, removed: Vec<Acl> },
+    /// Fails if the broker would refuse the caller this name for a recoverable topic.
+    Undelete { topic_id: Uuid, name: String },
+    /// Fails if the broker would refuse to delete this user, because the nodes log in with it.
+    UserDeletion { user: String },
 }
 
 /// What a client may know about itself.

@@ -10,9 +10,10 @@ use goatq_protocol::{ErrorCode, Uuid};
 use serde::Deserialize;
 
 use super::call::{Call, invalid, json};
+use super::identity::SHOWN;
 use crate::server::http::error::Result;
 
-const DRY_RUN: &str = "dry_run";
+pub(super) const DRY_RUN: &str = "dry_run";
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -32,16 +33,16 @@ struct Reassign {
 
 /// Refuses a `dry_run` that the route would ignore, also a misspelled one.
 pub(super) fn check_dry_run(method: &str, route: &str, call: &Call) -> Result<()> {
-    let is_known = |name: &str| matches!(name, "name" | "id" | "topic" | "broker" | "cluster" | DRY_RUN);
+    let is_known = |name: &str| matches!(name, "name" | "id" | "topic" | "broker" | "cluster" | DRY_RUN | SHOWN);
     if let Some(name) = call.query.keys().find(|name| method != "GET" && !is_known(name)) {
         return Err(invalid(format!("there is no query parameter {name}; a preview takes dry_run=true")));
     }
     let has_plan = matches!(
         (method, route),
         ("PATCH", "configs")
-            | ("POST", "queue/pause" | "queue/resume")
+            | ("POST", "queue/pause" | "queue/resume" | "queue/purge")
             | ("POST", "topics" | "deleted-topic/undelete" | "reassignments" | "acls" | "role/members" | "teams")
-            | ("DELETE", "topic" | "reassignments" | "acls" | "user" | "role" | "role/members")
+            | ("DELETE", "topic" | "group" | "reassignments" | "acls" | "user" | "role" | "role/members")
     );
     if call.flag(DRY_RUN)? && !has_plan { Err(invalid("this route has no query parameter dry_run")) } else { Ok(()) }
 }
@@ -50,7 +51,7 @@ pub(super) async fn apply(call: &Call, plan: Plan) -> Result<Response> {
     if call.flag(DRY_RUN)? { json(Ok(plan)) } else { json(plan.apply(&call.admin).await) }
 }
 
-fn preview(change: String, warnings: impl IntoIterator<Item = String>) -> Result<Response> {
+pub(super) fn preview(change: String, warnings: impl IntoIterator<Item = String>) -> Result<Response> {
     let mut plan = Plan::default();
     plan.changes.push(change);
     plan.warnings.extend(warnings);
@@ -82,6 +83,14 @@ pub(super) async fn delete_topic(call: &Call) -> Result<Response> {
     }
     let names = [call.admin.topic(name).await?.name];
     json(Ok(call.admin.plan_topic_deletions(&names).await.pop()))
+}
+
+pub(super) async fn delete_group(call: &Call) -> Result<Response> {
+    let name = call.parameter("name")?;
+    if call.flag(DRY_RUN)? {
+        return json(call.admin.plan_group_deletion(name).await);
+    }
+    json(call.admin.delete_group(name).await)
 }
 
 pub(super) async fn undelete_topic(call: &Call, id: Uuid) -> Result<Response> {

@@ -12,6 +12,7 @@ use goatq_filter::{Filter, Verdict};
 use serde::{Deserialize, Serialize};
 
 use super::call::{Call, invalid, json};
+use super::changes::{DRY_RUN, preview};
 use crate::server::http::error::Result;
 
 #[derive(Deserialize)]
@@ -66,6 +67,11 @@ impl Operator for Browser {
         }
         self.note(text);
         Ok(())
+    }
+
+    fn proceed(&self) -> anyhow::Result<()> {
+        let has_notes = !self.outcome.borrow().notes.is_empty();
+        if has_notes && self.confirmed.is_some() { self.confirm("Apply it?") } else { Ok(()) }
     }
 
     fn now_ms(&self) -> i64 {
@@ -126,8 +132,14 @@ pub(super) async fn alter(call: &Call) -> Result<Response> {
 }
 
 pub(super) async fn purge(call: &Call) -> Result<Response> {
-    let browser = Browser::new(call, call.body::<Purge>()?.confirmed);
-    browser.respond(queue_setup::purge(&call.admin, &browser, call.parameter("name")?).await.map(Some))
+    let Purge { confirmed } = call.body()?;
+    let is_preview = call.flag(DRY_RUN)?;
+    let browser = Browser::new(call, if is_preview { None } else { confirmed });
+    let purged = queue_setup::purge(&call.admin, &browser, call.parameter("name")?).await;
+    if is_preview && let Outcome { question: Some(question), notes, .. } = browser.outcome.take() {
+        return preview(question, notes);
+    }
+    browser.respond(purged.map(Some))
 }
 
 pub(super) async fn dead_letters(call: &Call) -> Result<Response> {

@@ -11,7 +11,7 @@ use goatq_protocol::Uuid;
 use serde::Deserialize;
 
 use super::call::{Call, invalid, json};
-use super::{API_PREFIX, SEARCH_ROUTE, changes, produce, queues, records, rights, roles, schemas, summaries};
+use super::{API_PREFIX, SEARCH_ROUTE, changes, identity, produce, queues, records, rights, roles, schemas, summaries};
 use crate::server::http::error::{HttpError, Result};
 
 /// The iteration counts that brokers accept. They are checked here because this node does the hashing.
@@ -49,6 +49,7 @@ pub(super) async fn dispatch(method: &str, route: &str, call: &Call) -> Result<R
     let admin = &call.admin;
     let name = || call.parameter("name");
     changes::check_dry_run(method, route, call)?;
+    identity::check(call).await?;
     match (method, route) {
         ("POST", "rights") => rights::check(call),
         ("GET", "cluster") => json(summaries::cluster(admin).await),
@@ -64,7 +65,7 @@ pub(super) async fn dispatch(method: &str, route: &str, call: &Call) -> Result<R
         ("GET", "topic") => json(admin.describe_topic(name()?).await),
         ("PATCH", "topic") => json(admin.add_partitions(name()?, call.body::<PartitionCount>()?.partitions).await),
         ("DELETE", "topic") => changes::delete_topic(call).await,
-        ("GET", "deleted-topics") => json(admin.deleted_topics().await),
+        ("GET", "deleted-topics") => json(Ok(admin.summarize_deleted(admin.deleted_topics().await?).await)),
         ("POST", "deleted-topic/undelete") => changes::undelete_topic(call, topic_id(call)?).await,
         ("DELETE", "deleted-topic") => json(admin.purge_topic(topic_id(call)?).await),
         ("POST", "records") => produce::produce(call).await,
@@ -79,10 +80,10 @@ pub(super) async fn dispatch(method: &str, route: &str, call: &Call) -> Result<R
         ("GET", "schema") => schemas::schema(call).await,
         ("GET", "groups") => json(summaries::groups(admin).await),
         ("GET", "group") => json(admin.group(name()?).await),
-        ("DELETE", "group") => json(admin.delete_group(name()?).await),
+        ("DELETE", "group") => changes::delete_group(call).await,
         ("POST", "group/reset") => reset_offsets(call).await,
         ("GET", "queues") => json(admin.list_queues().await),
-        ("GET", "queue") => json(admin.describe_queue(name()?).await),
+        ("GET", "queue") => identity::queue(call).await,
         ("POST", "queues") => queues::create(call).await,
         ("PATCH", "queue") => queues::alter(call).await,
         ("POST", "queue/pause") => changes::apply(call, admin.plan_pause(name()?).await?).await,
@@ -105,7 +106,7 @@ pub(super) async fn dispatch(method: &str, route: &str, call: &Call) -> Result<R
 async fn dispatch_security(method: &str, route: &str, call: &Call) -> Result<Response> {
     let admin = &call.admin;
     match (method, route) {
-        ("GET", "users") => json(admin.users().await),
+        ("GET", "users") => identity::users(call).await,
         ("PUT", "user") => set_password(call).await,
         ("DELETE", "user") => changes::delete_user(call).await,
         ("GET", "quotas") => json(admin.quotas().await),

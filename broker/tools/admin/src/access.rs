@@ -3,7 +3,6 @@
 use std::net::IpAddr;
 
 use goatq_auth::authorizer::CLUSTER;
-use goatq_metadata::format::Gate;
 use goatq_metadata::image::{self, GROUP_PREFIX};
 use goatq_rpc::access::{AccessCall, AccessRequest, Check, Checked, Own, Reason, VERSION};
 use serde::de::DeserializeOwned;
@@ -141,9 +140,9 @@ impl Admin {
         Ok(replicas)
     }
 
-    /// Whether the contacted broker's release has roles. Kafka and older releases would close the connection on a call.
-    pub(crate) async fn knows_roles(&self) -> Result<bool> {
-        Ok(self.is_goatq().await? && self.format_levels().await?.1 >= Some(Gate::Roles.level()))
+    /// Fails if the broker would refuse the change that `call` describes. Kafka and older releases cannot tell.
+    pub(crate) async fn preflight(&self, call: &AccessCall) -> Result<()> {
+        if self.knows_roles().await? { self.access_call(call).await } else { Ok(()) }
     }
 
     async fn access_call<T: DeserializeOwned>(&self, call: &AccessCall) -> Result<T> {

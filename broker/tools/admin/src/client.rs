@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -19,6 +19,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::cluster::Broker;
+use super::roles::RoleSupport;
 use super::{AdminError, ErrorKind, Result};
 
 /// The timeout that requests carry, in milliseconds.
@@ -104,6 +105,8 @@ pub struct Admin {
     hedges: bool,
     /// See [`Self::portable`].
     pub(crate) is_portable: bool,
+    /// See [`Self::role_support`].
+    pub(crate) final_role_support: OnceLock<RoleSupport>,
 }
 
 impl Admin {
@@ -121,6 +124,7 @@ impl Admin {
             sent: AtomicU64::new(0),
             hedges: false,
             is_portable: false,
+            final_role_support: OnceLock::new(),
         }
     }
 

@@ -31,6 +31,9 @@ pub struct ConfigEntry {
     pub value: Option<String>,
     /// Where the value is set: `topic`, `group`, `broker`, `cluster`, `static` or `default`.
     pub source: &'static str,
+    /// What `source` sets, if a broker uses another value.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub configured: Option<String>,
     pub read_only: bool,
     pub sensitive: bool,
 }
@@ -102,6 +105,10 @@ pub fn entries(result: &DescribeConfigsResult) -> Result<Vec<ConfigEntry>> {
             8 => "group",
             _ => "default",
         },
+        configured: config.synonyms.first().and_then(|set| {
+            let is_replaced = set.name == config.name && set.value != config.value;
+            if is_replaced { set.value.as_deref().map(str::to_owned) } else { None }
+        }),
         read_only: config.read_only,
         sensitive: config.is_sensitive,
     });
@@ -156,7 +163,8 @@ fn operations(changes: &BTreeMap<String, Option<String>>) -> Vec<AlterableConfig
 impl Admin {
     pub fn configs<'a>(&'a self, resource: &'a Resource) -> LocalBoxFuture<'a, Result<Vec<ConfigEntry>>> {
         Box::pin(async move {
-            let request = describe_request(std::slice::from_ref(resource), &[]);
+            let mut request = describe_request(std::slice::from_ref(resource), &[]);
+            request.include_synonyms = matches!(resource, Resource::Broker(_));
             self.call(resource.target(), &request, 4, |response| entries(&single(response.results)?)).await
         })
     }

@@ -19,6 +19,9 @@ use serde::Serialize;
 use super::offsets::Offsets;
 use super::{Admin, AdminError, ErrorKind, Result, Target, check, single};
 
+/// Why a queue's group cannot be deleted.
+pub(crate) const IS_QUEUE: &str = "it is a queue, whose jobs would reach no worker; use `goatq queue delete`";
+
 const MAX_GROUPS_PER_REQUEST: usize = 500;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -313,7 +316,6 @@ impl Admin {
 
     /// Deletes a group that has no members and is no queue, with its offsets.
     pub async fn delete_group(&self, name: &str) -> Result<()> {
-        const IS_QUEUE: &str = "it is a queue, whose jobs would reach no worker; use `goatq queue delete`";
         let request = DeleteGroupsRequest { groups_names: vec![name.into()] };
         self.changing(|| async {
             let response = self.send(self.coordinator(name).await?, &request, 2).await?;

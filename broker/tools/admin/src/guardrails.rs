@@ -8,6 +8,7 @@ use goatq_metadata::format::Gate;
 use goatq_rpc::guardrails::{GuardrailsRequest, GuardrailsResponse, VERSION};
 use serde::Serialize;
 
+use super::format::only_in_goatq;
 use super::{Admin, AdminError, ErrorKind, Result, Target, check, count, size};
 
 /// What the commands say about rules that bind nobody.
@@ -100,7 +101,7 @@ impl Admin {
     pub(crate) async fn change_guardrails(&self, change: &ChangeGuardrails, validate_only: bool) -> Result<Guardrails> {
         let (level, supported) = self.format_levels().await?;
         if supported.is_none() {
-            return Err(AdminError::new(ErrorKind::Conflict, "guardrails need a goatQ cluster"));
+            return Err(only_in_goatq("guardrails"));
         }
         if level < Gate::Guardrails.level() {
             return Err(AdminError::new(ErrorKind::Conflict, GuardrailError::FormatLevel(level).to_string()));

@@ -12,7 +12,7 @@ use goatq_protocol::message::alter_replica_log_dirs::{AlterReplicaLogDir, AlterR
 use super::cluster::{Broker, LogDir, Reassignment};
 use super::configs::{ConfigOperation, Resource, describe_request, entries, value_of};
 use super::elections::ElectionType;
-use super::topics::{Topic, partition_sizes};
+use super::topics::{PartitionSizes, Topic};
 use super::{Admin, AdminError, ErrorKind, Result, Target, check, single};
 
 impl Admin {
@@ -128,7 +128,7 @@ fn brokers(brokers: &[Broker], dirs: &[LogDir], drained: &BTreeSet<i32>) -> BTre
 }
 
 fn partitions(topics: &[Topic], dirs: &[LogDir], moves: &[Reassignment]) -> Vec<PartitionLoad> {
-    let sizes = partition_sizes(dirs);
+    let sizes = PartitionSizes::in_dirs(dirs);
     let moves: BTreeMap<_, _> = moves.iter().map(|moved| ((moved.topic.as_str(), moved.partition), moved)).collect();
     let mut loads = Vec::new();
     for topic in topics {
@@ -144,7 +144,7 @@ fn partitions(topics: &[Topic], dirs: &[LogDir], moves: &[Reassignment]) -> Vec<
                 leader: partition.leader.unwrap_or(-1),
                 adding: moved.map(|moved| moved.adding.clone()).unwrap_or_default(),
                 moving: moved.is_some(),
-                bytes: sizes.get(&key).copied().unwrap_or(0),
+                bytes: sizes.get(key.0, key.1).unwrap_or(0),
             });
         }
     }

@@ -22,6 +22,7 @@ use serde::Serialize;
 use super::acls::Acl;
 use super::configs::Resource;
 use super::queue_setup::configs::Changes;
+use super::topics::Topic;
 use super::{Admin, AdminError, ErrorKind, Result};
 pub use acls::principal;
 pub(crate) use acls::typed_principal;
@@ -40,6 +41,9 @@ pub struct Plan {
     pub warnings: Vec<String>,
     #[serde(skip)]
     steps: Vec<Step>,
+    /// The name and id of the topic that the plan describes.
+    #[serde(skip)]
+    topic: Option<(String, String)>,
 }
 
 #[derive(Debug)]
@@ -50,14 +54,22 @@ enum Step {
     CreateAcls(Vec<Acl>),
     DeleteAcls(Vec<Acl>),
     ChangeGuardrails(ChangeGuardrails),
-    /// The name, and the id that the plan has described.
-    DeleteTopic(String, Option<String>),
+    DeleteTopic(String),
+    DeleteGroup(String),
     DeleteUser(String),
     PauseQueue(String),
 }
 
 impl Plan {
+    /// Begins a plan that must not apply to a later topic of the same name.
+    fn for_topic(topic: Option<&Topic>) -> Self {
+        Self { topic: topic.map(|topic| (topic.name.clone(), topic.id.clone())), ..Self::default() }
+    }
+
     pub async fn apply(&self, admin: &Admin) -> Result<()> {
+        if let Some((name, id)) = &self.topic {
+            admin.require_same_topic(name, id).await?;
+        }
         for (index, step) in self.steps.iter().enumerate() {
             let applied = match step {
                 Step::Configure(resource, changes) => admin.alter_configs(resource, changes).await,
@@ -65,7 +77,8 @@ impl Plan {
                 Step::CreateAcls(acls) => admin.create_acls(acls).await,
                 Step::DeleteAcls(acls) => admin.delete_acls(acls).await,
                 Step::ChangeGuardrails(change) => admin.change_guardrails(change, false).await.map(drop),
-                Step::DeleteTopic(name, id) => admin.delete_planned_topic(name, id.as_deref()).await,
+                Step::DeleteTopic(name) => admin.delete_topic(name).await,
+                Step::DeleteGroup(name) => admin.delete_group(name).await,
                 Step::DeleteUser(name) => admin.delete_user(name).await,
                 Step::PauseQueue(name) => admin.pause_queue(name).await,
             };

@@ -5,15 +5,13 @@ pub mod configs;
 mod create;
 
 use std::cell::Cell;
-use std::collections::BTreeSet;
-
-use goatq_config::queue::GroupQueue;
 
 pub use alter::QueueChange;
 pub(crate) use create::DEFAULT_PREFIX;
 pub use create::{Creation, NewQueue};
 
 use crate::queue_summaries::QueueDetail;
+use crate::topics::Topic;
 use crate::{Admin, AdminError, ErrorKind, count};
 
 /// The group configs for the delay and the TTL, each with the topic config that serves below format level 3.
@@ -27,6 +25,11 @@ pub trait Operator {
 
     /// Shows a loss before it happens. Unlike [`Self::confirm`], it never stops a script.
     fn warn(&self, text: &str) -> anyhow::Result<()>;
+
+    /// Comes before the first change. An operator who wants to see the notes first ends the operation with an error.
+    fn proceed(&self) -> anyhow::Result<()> {
+        Ok(())
+    }
 
     /// Returns the wall-clock time.
     fn now_ms(&self) -> i64;
@@ -52,15 +55,28 @@ pub async fn purge(admin: &Admin, operator: &dyn Operator, queue: &str) -> anyho
     }
     let detail = admin.describe_queue(queue).await?;
     let topics = purged_topics(admin, &detail).await?;
+    let names = Vec::from_iter(topics.iter().map(|topic| topic.name.as_str())).join(", ");
+    if detail.hides_group_configs {
+        operator.note(&format!(
+            "This purges only {names}. If the queue also reads a topic that you may not describe, those jobs stay."
+        ));
+    } else if topics.len() > 1 {
+        operator.note(&format!("This purges the topics {names}."));
+    }
     let summary = &detail.summary;
     let waiting = summary.counted.describe(summary.depth - summary.in_flight, "waiting job");
     operator.confirm(&format!(
         "Queue {queue} has {waiting} now. Discard all, also those that arrive until then, without dead letters?"
     ))?;
+    for topic in &topics {
+        admin.require_same_topic(&topic.name, &topic.id).await?;
+    }
     let mut results = Vec::new();
     let is_uncounted = Cell::new(false);
     for topic in &topics {
-        results.extend(admin.purge_queue(queue, topic, &is_uncounted).await.unwrap_or_else(|error| vec![Err(error)]));
+        results.extend(
+            admin.purge_queue(queue, &topic.name, &is_uncounted).await.unwrap_or_else(|error| vec![Err(error)]),
+        );
     }
     let purged = results.iter().flatten().sum();
     let jobs = count(purged, "job");
@@ -80,18 +96,16 @@ pub async fn purge(admin: &Admin, operator: &dyn Operator, queue: &str) -> anyho
 }
 
 /// Fails if the user is known not to see all topics of the queue, or sees none.
-async fn purged_topics(admin: &Admin, queue: &QueueDetail) -> crate::Result<BTreeSet<String>> {
-    let QueueDetail { summary, partitions, configs, .. } = queue;
-    let mut topics = summary.topics.clone();
-    topics.extend(partitions.iter().map(|row| row.topic.clone()));
-    let own =
-        configs.iter().filter(|it| it.topic.is_none()).filter_map(|it| Some((it.name.clone(), it.value.clone()?)));
-    let registered = GroupQueue::build(&own.collect()).topics;
-    for name in &registered {
-        let topic = configs::if_found(admin.topic(name).await).map_err(|error| error.also_needing("Read"))?;
-        topics.extend(topic.map(|topic| topic.name));
+async fn purged_topics(admin: &Admin, queue: &QueueDetail) -> crate::Result<Vec<Topic>> {
+    let QueueDetail { summary, partitions, .. } = queue;
+    let registered = queue.registered_topics();
+    let mut names = summary.topics.clone();
+    names.extend(partitions.iter().map(|row| row.topic.clone()).chain(registered.iter().cloned()));
+    let mut topics = Vec::new();
+    for name in &names {
+        topics.extend(configs::if_found(admin.topic(name).await).map_err(|error| error.also_needing("Read"))?);
     }
-    if topics.is_empty() && registered.is_empty() {
+    if names.is_empty() {
         let name = &summary.name;
         return Err(admin.share_group(name).await?.error.unwrap_or_else(|| {
             let message =

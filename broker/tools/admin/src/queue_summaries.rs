@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::LocalBoxFuture;
+use goatq_config::queue::GroupQueue;
 use serde::Serialize;
 
 use super::configs::{ConfigEntry, Resource};
@@ -58,6 +59,29 @@ pub struct QueueDetail {
     /// Why `configs` lacks those of the group or of a topic.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub hidden_configs: Vec<String>,
+    /// Whether the user may not see which topics the queue is registered for.
+    #[serde(skip)]
+    pub(crate) hides_group_configs: bool,
+}
+
+impl QueueDetail {
+    pub(crate) fn registered_topics(&self) -> Vec<String> {
+        let own = self.configs.iter().filter(|it| it.topic.is_none());
+        GroupQueue::build(&own.filter_map(|it| Some((it.name.clone(), it.value.clone()?))).collect()).topics
+    }
+
+    /// The brokers leave out a topic that the user may not describe, without a trace.
+    fn mark_missing_topics(&mut self) {
+        let mut missing = self.registered_topics();
+        missing.retain(|topic| !self.summary.topics.contains(topic));
+        if !missing.is_empty() && !self.partitions.is_empty() {
+            self.summary.counted = Counted::Part;
+            self.summary.problems.insert(format!(
+                "the figures leave out {}, which you may not describe or the queue does not read now",
+                missing.join(", ")
+            ));
+        }
+    }
 }
 
 #[derive(Debug, Serialize)]
@@ -183,11 +207,13 @@ impl Admin {
             let partitions = queues::describe(self, Some(name)).await?;
             let mut configs = Vec::new();
             let mut hidden_configs = Vec::new();
+            let mut hides_group_configs = false;
             for topic in [None].into_iter().chain(group.topics().into_iter().map(Some)) {
                 let resource = topic.clone().map_or_else(|| Resource::Group(name.to_owned()), Resource::Topic);
                 let entries = match self.configs(&resource).await {
                     Err(error) if error.kind == ErrorKind::NotFound => continue,
                     Err(error) if error.kind == ErrorKind::Denied => {
+                        hides_group_configs |= topic.is_none();
                         hidden_configs
                             .push(format!("To see the configs of {resource}, you need DescribeConfigs on it."));
                         continue;
@@ -201,7 +227,10 @@ impl Admin {
                     value,
                 }));
             }
-            Ok(QueueDetail { summary: QueueSummary::new(&group, &partitions), partitions, configs, hidden_configs })
+            let summary = QueueSummary::new(&group, &partitions);
+            let mut detail = QueueDetail { summary, partitions, configs, hidden_configs, hides_group_configs };
+            detail.mark_missing_topics();
+            Ok(detail)
         })
     }
 }

@@ -7,6 +7,7 @@ use goatq_metadata::image::{GROUP_PREFIX, ROLE_PREFIX};
 use serde::Serialize;
 
 use super::acls::{Acl, AclFilter, Permission};
+use super::format::only_in_goatq;
 use super::{Admin, AdminError, ErrorKind, Result};
 
 #[derive(Debug, Default, Serialize)]
@@ -22,6 +23,15 @@ impl Role {
     pub(crate) fn denials(&self) -> impl Iterator<Item = &Acl> {
         self.acls.iter().filter(|acl| acl.permission == Permission::Deny)
     }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum RoleSupport {
+    Kafka,
+    /// The contacted broker's release has no roles.
+    OlderRelease,
+    BelowLevel,
+    Enabled,
 }
 
 /// Why no client has the ACLs of a principal.
@@ -77,20 +87,41 @@ impl Admin {
         found.ok_or_else(|| AdminError::new(ErrorKind::NotFound, format!("role {name} has no members and no ACLs")))
     }
 
+    /// Asks the cluster, until the result is one that no upgrade can change.
+    pub(crate) async fn role_support(&self) -> Result<RoleSupport> {
+        if let Some(support) = self.final_role_support.get() {
+            return Ok(*support);
+        }
+        let needed = Gate::Roles.level();
+        let support = match self.goatq_levels().await? {
+            None => RoleSupport::Kafka,
+            Some((level, _)) if level >= needed => RoleSupport::Enabled,
+            Some((_, supported)) if supported >= needed => return Ok(RoleSupport::BelowLevel),
+            Some(_) => return Ok(RoleSupport::OlderRelease),
+        };
+        Ok(*self.final_role_support.get_or_init(|| support))
+    }
+
     pub(crate) async fn has_roles(&self) -> Result<bool> {
-        Ok(self.is_goatq().await? && self.format_levels().await?.0 >= Gate::Roles.level())
+        Ok(self.role_support().await? == RoleSupport::Enabled)
+    }
+
+    /// Whether the contacted broker serves Access. Kafka and older releases would close the connection on a call.
+    pub(crate) async fn knows_roles(&self) -> Result<bool> {
+        Ok(self.role_support().await? >= RoleSupport::BelowLevel)
     }
 
     pub(crate) async fn require_roles(&self) -> Result<()> {
-        if self.has_roles().await? {
-            return Ok(());
+        match self.role_support().await? {
+            RoleSupport::Enabled => Ok(()),
+            RoleSupport::Kafka => Err(only_in_goatq("roles")),
+            RoleSupport::OlderRelease | RoleSupport::BelowLevel => {
+                let level = Gate::Roles.level();
+                let message =
+                    format!("roles need a goatQ cluster at format level {level}: run `goatq cluster upgrade`");
+                Err(AdminError::new(ErrorKind::Conflict, message))
+            }
         }
-        if !self.is_goatq().await? {
-            return Err(AdminError::new(ErrorKind::Conflict, "roles need a goatQ cluster"));
-        }
-        let level = Gate::Roles.level();
-        let message = format!("roles need a goatQ cluster at format level {level}: run `goatq cluster upgrade`");
-        Err(AdminError::new(ErrorKind::Conflict, message))
     }
 
     /// Returns the principals that no client can have. A user may be known to an outside provider, so it is never

@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 use super::cluster::{Broker, LogDir};
 use super::configs::{ConfigEntry, Resource, min_in_sync_note};
 use super::error::{check_all, check_partition, no_leader, on_topic};
+use super::plan::figure;
 use super::{Admin, AdminError, ErrorKind, Result, TIMEOUT_MS, Target, check, single};
 
 #[derive(Debug, Clone, Default, Serialize)]
@@ -159,14 +160,28 @@ pub(crate) fn by_leader(topics: &[Topic]) -> BTreeMap<i32, BTreeMap<&str, Vec<i3
     leaders
 }
 
-/// Returns the size of each partition's largest replica.
-pub(crate) fn partition_sizes(dirs: &[LogDir]) -> BTreeMap<(&str, i32), u64> {
-    let mut sizes = BTreeMap::new();
-    for replica in dirs.iter().flat_map(|dir| &dir.replicas) {
-        let size = sizes.entry((replica.topic.as_str(), replica.partition)).or_default();
-        *size = replica.bytes.max(*size);
+/// The size of each partition's largest replica.
+#[derive(Default)]
+pub(crate) struct PartitionSizes(BTreeMap<String, BTreeMap<i32, u64>>);
+
+impl PartitionSizes {
+    /// Takes the topic, partition and bytes of each replica.
+    pub(crate) fn new(replicas: impl IntoIterator<Item = (String, i32, u64)>) -> Self {
+        let mut sizes = Self::default();
+        for (topic, partition, bytes) in replicas {
+            let size = sizes.0.entry(topic).or_default().entry(partition).or_default();
+            *size = bytes.max(*size);
+        }
+        sizes
     }
-    sizes
+
+    pub(crate) fn in_dirs(dirs: &[LogDir]) -> Self {
+        Self::new(dirs.iter().flat_map(|dir| &dir.replicas).map(|it| (it.topic.clone(), it.partition, it.bytes)))
+    }
+
+    pub(crate) fn get(&self, topic: &str, partition: i32) -> Option<u64> {
+        self.0.get(topic)?.get(&partition).copied()
+    }
 }
 
 impl Admin {
@@ -201,31 +216,31 @@ impl Admin {
         self.retrying(|| async { self.topic(name).await.map(drop).map_err(transient) }).await
     }
 
-    /// Returns the size of each partition's largest replica, by topic and partition. A user without Describe on the
-    /// cluster gets those of the topics that it may describe.
-    pub(crate) async fn sizes(&self, only: Option<&Topic>) -> Result<BTreeMap<String, BTreeMap<i32, u64>>> {
+    /// A user without Describe on the cluster gets the sizes of the topics that it may describe.
+    pub(crate) async fn sizes(&self, only: Option<&Topic>) -> Result<PartitionSizes> {
         let selection =
             |it: &Topic| vec![DescribableLogDirTopic { topic: it.name.as_str().into(), partitions: it.indexes() }];
-        let replicas = match self.query_log_dirs(DescribeLogDirsRequest { topics: only.map(selection) }).await {
-            Err(error) if error.kind == ErrorKind::Denied => self.own_replicas(only.map(|topic| &*topic.name)).await?,
-            dirs => {
-                dirs?.into_iter().flat_map(|dir| dir.replicas).map(|it| (it.topic, it.partition, it.bytes)).collect()
+        Ok(match self.query_log_dirs(DescribeLogDirsRequest { topics: only.map(selection) }).await {
+            Err(error) if error.kind == ErrorKind::Denied => {
+                PartitionSizes::new(self.own_replicas(only.map(|topic| &*topic.name)).await?)
             }
-        };
-        let mut sizes = BTreeMap::<String, BTreeMap<i32, u64>>::new();
-        for (topic, partition, bytes) in replicas {
-            let size = sizes.entry(topic).or_default().entry(partition).or_default();
-            *size = bytes.max(*size);
+            dirs => PartitionSizes::in_dirs(&dirs?),
+        })
+    }
+
+    /// Fails if another topic has taken this one's name. The change that follows reports any other failure.
+    pub async fn require_same_topic(&self, name: &str, id: &str) -> Result<()> {
+        if figure(self.topic(name)).await.is_some_and(|topic| topic.id != id) {
+            let message = format!("topic {name} was deleted and created again meanwhile, so it stays as it is");
+            return Err(AdminError::new(ErrorKind::Conflict, message));
         }
-        Ok(sizes)
+        Ok(())
     }
 
     pub fn list_topics(&self) -> LocalBoxFuture<'_, Result<Vec<TopicSummary>>> {
         Box::pin(async move {
             let (topics, sizes) = tokio::join!(self.topics(None), self.sizes(None));
             let sizes = sizes.unwrap_or_default();
-            let size =
-                |topic: &Topic, partition: &Partition| sizes.get(&topic.name)?.get(&partition.partition).copied();
             let summary = |topic: &Topic| {
                 let partitions = || topic.partitions.iter();
                 TopicSummary {
@@ -235,7 +250,7 @@ impl Admin {
                     replication_factor: topic.replication_factor(),
                     under_replicated: partitions().filter(|partition| partition.is_under_replicated()).count(),
                     offline: partitions().filter(|partition| partition.leader.is_none()).count(),
-                    bytes: partitions().map(|partition| size(topic, partition)).sum(),
+                    bytes: partitions().map(|it| sizes.get(&topic.name, it.partition)).sum(),
                 }
             };
             Ok(topics?.iter().map(summary).collect())
@@ -274,11 +289,11 @@ impl Admin {
                 configs => Some(configs?),
             };
             let min_isr_note = configs.as_ref().and_then(|it| min_in_sync_note(it, topic.replication_factor()));
-            let sizes = sizes.unwrap_or_default().remove(name).unwrap_or_default();
+            let sizes = sizes.unwrap_or_default();
             let partitions = topic.partitions.into_iter().map(|state| PartitionDetail {
                 start_offset: starts.get(name, state.partition),
                 end_offset: ends.get(name, state.partition),
-                bytes: sizes.get(&state.partition).copied(),
+                bytes: sizes.get(name, state.partition),
                 remote_bytes: remote_sizes.get(&state.partition).copied(),
                 state,
             });
@@ -356,11 +371,13 @@ impl Admin {
         self.changing(|| async {
             let topic = self.topic(name).await?;
             let mut leaders: BTreeMap<i32, Vec<_>> = BTreeMap::new();
-            for (&partition_index, &offset) in offsets {
-                let partitions = leaders.entry(topic.leader(partition_index)?).or_default();
-                partitions.push(DeleteRecordsPartition { partition_index, offset });
-            }
             let mut results = Vec::new();
+            for (&partition_index, &offset) in offsets {
+                match topic.leader(partition_index) {
+                    Ok(id) => leaders.entry(id).or_default().push(DeleteRecordsPartition { partition_index, offset }),
+                    Err(error) => results.push(Err(error)),
+                }
+            }
             for (leader, partitions) in leaders {
                 let number = partitions.len();
                 let topics = vec![DeleteRecordsTopic { name: name.into(), partitions }];

@@ -7,13 +7,34 @@ use goatq_metadata::format::Gate;
 use goatq_metadata::topic_name::hidden;
 use goatq_protocol::{ErrorCode, Uuid};
 use goatq_rpc::undelete::{DeletedTopic, LIST, PURGE, UNDELETE, UndeleteRequest, VERSION};
+use serde::Serialize;
 
 use super::configs::value_of;
 use super::error::on_topic;
-use super::plan::span;
+use super::plan::{figure, span};
+use super::topics::PartitionSizes;
 use super::{Admin, AdminError, ErrorKind, Result, Target, check};
 
+#[derive(Debug, Serialize)]
+pub struct DeletedSummary {
+    #[serde(flatten)]
+    pub topic: DeletedTopic,
+    /// The size of one copy on the brokers' disks. Unknown below format level 6, or if a partition is offline.
+    pub bytes: Option<u64>,
+}
+
 impl Admin {
+    /// Adds their sizes to recoverable topics.
+    pub async fn summarize_deleted(&self, topics: Vec<DeletedTopic>) -> Vec<DeletedSummary> {
+        let replicas = if topics.is_empty() { None } else { figure(self.own_replicas(None)).await };
+        let sizes = PartitionSizes::new(replicas.unwrap_or_default());
+        let summary = |topic: DeletedTopic| {
+            let name = hidden(topic.id);
+            DeletedSummary { bytes: (0..topic.partitions).map(|index| sizes.get(&name, index)).sum(), topic }
+        };
+        topics.into_iter().map(summary).collect()
+    }
+
     /// Lists the recoverable topics, latest deletion first.
     pub async fn deleted_topics(&self) -> Result<Vec<DeletedTopic>> {
         // Kafka and older releases would close the connection.

@@ -154,6 +154,7 @@ impl BoundArgs {
 pub(crate) async fn run(admin: &Admin, args: &ClientArgs, command: &GuardrailCommand) -> anyhow::Result<ExitCode> {
     match command {
         GuardrailCommand::List => {
+            admin.require_goatq("guardrails").await?;
             let guardrails = admin.guardrails().await?;
             if guardrails.binds_nobody && !guardrails.rules.is_empty() {
                 warn(NO_AUTHORIZER);

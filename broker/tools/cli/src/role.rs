@@ -50,6 +50,7 @@ pub struct Members {
 }
 
 pub(crate) async fn run(admin: &Admin, args: &ClientArgs, command: &RoleCommand) -> anyhow::Result<ExitCode> {
+    admin.require_goatq("roles").await?;
     let (plan, dry_run) = match command {
         RoleCommand::List => {
             let roles = admin.roles().await?;

@@ -89,7 +89,8 @@ pub(crate) fn configs(entries: &[ConfigEntry], all: bool) -> String {
     let mut table = Table::new(&["CONFIG", "SOURCE", "VALUE"]);
     for entry in entries.iter().filter(|entry| all || entry.source != "default") {
         let value = if entry.sensitive { Some("(hidden)") } else { entry.value.as_deref() };
-        table.row(&[&entry.name, &entry.source, &optional(value)]);
+        let configured = entry.configured.as_ref().map(|set| format!(" (in effect instead of {set})"));
+        table.row(&[&entry.name, &entry.source, &format!("{}{}", optional(value), configured.unwrap_or_default())]);
     }
     table.or("No config is set.")
 }

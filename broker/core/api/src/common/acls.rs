@@ -4,11 +4,11 @@
 //! those out, because Kafka's tools do not know it.
 
 use bytestring::ByteString;
-use goatq_auth::authorizer::{Hosts, WILDCARD_PRINCIPAL};
+use goatq_auth::authorizer::{Hosts, can_be_member};
 use goatq_controller::service::calls::LeaderRequest;
 use goatq_metadata::decide::acls::{AclFilter, NamePattern, TooManyAcls};
 use goatq_metadata::format::Gate;
-use goatq_metadata::image::{Acl, AclOperation, GROUP_PREFIX, PatternType, ResourceType};
+use goatq_metadata::image::{Acl, AclOperation, PatternType, ResourceType};
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::create_acls::AclCreation;
 
@@ -144,7 +144,7 @@ fn check_membership(cx: &RequestContext, acl: &Acl) -> Result<(), WireError> {
     if role.len() > MAX_ROLE_BYTES {
         return invalid(format!("The name of a role has at most {MAX_ROLE_BYTES} bytes."));
     }
-    if member == WILDCARD_PRINCIPAL || !(member.starts_with("User:") || member.starts_with(GROUP_PREFIX)) {
+    if !can_be_member(member) {
         return invalid("A member of a role is one User:NAME or one Group:NAME.");
     }
     Ok(())

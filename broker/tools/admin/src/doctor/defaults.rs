@@ -132,6 +132,7 @@ mod tests {
                 name: name.into(),
                 value: Some(value.into()),
                 source,
+                configured: None,
                 read_only: false,
                 sensitive: false,
             }]

@@ -60,9 +60,7 @@ impl Plan {
     pub async fn warn_of_new_acls(&mut self, admin: &Admin) {
         let created =
             self.steps.iter().flat_map(|step| if let Step::CreateAcls(acls) = step { &acls[..] } else { &[] });
-        if figure(admin.knows_roles()).await == Some(true) {
-            self.warnings.extend(admin.stops(&Vec::from_iter(created.clone().cloned()), &[]).await);
-        }
+        self.warnings.extend(admin.stops(&Vec::from_iter(created.clone().cloned()), &[]).await);
         let mut principals = BTreeSet::from_iter(created.clone().map(|acl| acl.principal.as_str()));
         for membership in created.filter(|acl| acl.resource_type == ResourceType::Role) {
             principals.remove(&*format!("{ROLE_PREFIX}{}", membership.resource_name));
@@ -78,11 +76,7 @@ impl Admin {
     pub async fn plan_acl_deletion(&self, acls: Vec<Acl>) -> Plan {
         let mut plan = Plan::default();
         plan.changes.extend(acls.iter().map(|acl| format!("Delete the ACL to {acl}.")));
-        if figure(self.knows_roles()).await == Some(true) {
-            plan.warnings.extend(self.stops(&[], &acls).await);
-        }
-        plan.warnings.extend(self.undone_revocations().await);
-        plan.steps.push(Step::DeleteAcls(acls));
+        self.plan_deletion(&mut plan, acls).await;
         plan
     }
 }

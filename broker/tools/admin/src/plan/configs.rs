@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::{LocalBoxFuture, join_all, select_ok};
+use goatq_config::queue::GroupQueue;
 use goatq_config::table::topic_synonyms;
 use goatq_metadata::format::Gate;
 use goatq_text::typed;
@@ -10,9 +11,10 @@ use goatq_text::typed;
 use super::{Plan, Step, figure, invalid, records, span};
 use crate::cluster::Broker;
 use crate::configs::{ConfigEntry, Resource, topic_default, value_of};
-use crate::offsets::Position;
-use crate::queue_setup::configs::Changes;
-use crate::{Admin, Result, size};
+use crate::offsets::{Located, Position};
+use crate::queue_setup::configs::{Changes, QUEUE_ENABLE, overrides};
+use crate::topics::Topic;
+use crate::{Admin, Result, queues, size};
 
 /// The topic configs that delete records. The broker's keys have the prefix `log.`.
 const DELETING: [&str; 3] = ["retention.ms", "retention.bytes", "cleanup.policy"];
@@ -68,11 +70,12 @@ impl Admin {
     pub fn plan_configs(&self, resource: Resource, typed: Changes, now_ms: i64) -> LocalBoxFuture<'_, Result<Plan>> {
         Box::pin(async move {
             let changes = values(typed)?;
-            let mut plan = Plan::default();
             if changes.is_empty() {
-                return Ok(plan);
+                return Ok(Plan::default());
             }
             self.validate_configs(&resource, &changes).await?;
+            let topic = if let Resource::Topic(name) = &resource { figure(self.topic(name)).await } else { None };
+            let mut plan = Plan::for_topic(topic.as_ref());
             for (key, value) in &changes {
                 plan.changes.push(match value {
                     None => format!("Return {key} of {resource} to its default."),
@@ -85,7 +88,7 @@ impl Admin {
                 plan.warnings.extend(self.undone_configs(name, &changes).await);
             }
             plan.warnings.extend(match &resource {
-                Resource::Topic(name) => self.topic_warnings(name, &changes, now_ms).await?,
+                Resource::Topic(name) => self.topic_warnings(name, topic.as_ref(), &changes, now_ms).await?,
                 Resource::Cluster => self.cluster_warnings(&changes).await,
                 Resource::Broker(id) => self.broker_warnings(*id, &changes).await,
                 Resource::Group(_) => Vec::new(),
@@ -95,15 +98,28 @@ impl Admin {
         })
     }
 
-    async fn topic_warnings(&self, name: &str, changes: &Changes, now_ms: i64) -> Result<Vec<String>> {
+    async fn topic_warnings(
+        &self,
+        name: &str,
+        topic: Option<&Topic>,
+        changes: &Changes,
+        now_ms: i64,
+    ) -> Result<Vec<String>> {
         let Ok(current) = self.configs(&Resource::Topic(name.to_owned())).await else { return Ok(Vec::new()) };
         let entry = |key: &str| current.iter().find(|entry| entry.name == key);
         // The broker ignores an unknown key in a deletion.
         if let Some(key) = changes.keys().find(|key| changes[*key].is_none() && entry(key).is_none()) {
             return Err(invalid(format!("the topic has no config {key}")));
         }
+        let is_on = |value: Option<String>| value.is_some_and(|it| it.trim().eq_ignore_ascii_case("true"));
+        let kept_jobs = is_on(value_of(&current, QUEUE_ENABLE));
+        let keeps_jobs = changes.get(QUEUE_ENABLE).cloned().map_or(kept_jobs, is_on);
+        let mut warnings = Vec::new();
+        if kept_jobs && !keeps_jobs {
+            warnings.push(format!("Retention can then delete unfinished jobs in topic {name}."));
+        }
         if !DELETING.iter().any(|key| changes.contains_key(*key)) {
-            return Ok(Vec::new());
+            return Ok(warnings);
         }
         let deletes = changes.values().any(Option::is_none);
         let defaults = if deletes { self.any_brokers_configs().await.unwrap_or_default() } else { Vec::new() };
@@ -113,32 +129,59 @@ impl Admin {
             _ => value_of(&current, key),
         });
         let Some((before, after)) = Retention::new(|key| value_of(&current, key)).zip(after) else {
-            return Ok(vec![format!("The default is unknown, and can delete records of topic {name}.")]);
+            warnings.push(format!("The default is unknown, and can delete records of topic {name}."));
+            return Ok(warnings);
         };
-        let mut warnings = Vec::new();
+        let exception = if keeps_jobs { ", except a queue's unfinished jobs" } else { "" };
         if let Some(ms) = lowered(before.ms, after.ms) {
             let selection = BTreeMap::from([(name.to_owned(), Vec::new())]);
             let start = Position::Timestamp(now_ms.saturating_sub(ms).max(0));
             let cuts = figure(self.locate(&selection, start, false)).await;
-            let older = cuts.map(|cuts| cuts.iter().map(|cut| cut.offset - cut.start).sum::<i64>());
+            let jobs =
+                if keeps_jobs { figure(self.kept_jobs(name)).await.unwrap_or_default() } else { BTreeMap::new() };
+            let lost = |cut: &Located| {
+                let kept = jobs.get(&cut.partition).copied().unwrap_or(0);
+                (cut.offset.min(cut.end - kept) - cut.start).max(0)
+            };
+            let older = cuts.map(|cuts| cuts.iter().map(lost).sum::<i64>());
             if older != Some(0) {
-                warnings.push(format!("Topic {name} loses what is older than {}: {} now.", span(ms), records(older)));
+                let age = span(ms);
+                warnings
+                    .push(format!("Topic {name} loses what is older than {age}{exception}: {} now.", records(older)));
             }
         }
         if let Some(limit) = lowered(before.bytes, after.bytes) {
-            let excess = figure(self.sizes(None)).await.map(|mut sizes| {
-                sizes.remove(name).unwrap_or_default().values().map(|bytes| bytes.saturating_sub(limit)).sum::<u64>()
+            let excess = figure(self.sizes(topic)).await.zip(topic).and_then(|(sizes, topic)| {
+                topic.partitions.iter().map(|it| Some(sizes.get(name, it.partition)?.saturating_sub(limit))).sum()
             });
             if excess != Some(0) {
                 let excess = excess.map_or_else(|| "an unknown amount".to_owned(), size);
+                let limit = size(limit);
                 warnings
-                    .push(format!("Each partition of topic {name} keeps {}: up to {excess} goes now.", size(limit)));
+                    .push(format!("Each partition of topic {name} keeps {limit}{exception}: up to {excess} goes now."));
             }
         }
         if after.compacts && !before.compacts {
             warnings.push(format!("Compaction removes all records of topic {name} but the latest of each key."));
         }
         Ok(warnings)
+    }
+
+    /// Returns how many records of each partition retention must keep, as far as the user may see the topic's queues.
+    async fn kept_jobs(&self, topic: &str) -> Result<BTreeMap<i32, i64>> {
+        let mut rows = queues::describe(self, None).await?;
+        rows.retain(|row| row.topic == topic);
+        let mut kept = BTreeMap::new();
+        for rows in rows.chunk_by(|a, b| a.group == b.group) {
+            let stored = overrides(self, Resource::Group(rows[0].group.clone())).await.unwrap_or_default();
+            if GroupQueue::build(&stored).keeps_group() {
+                for row in rows {
+                    let most = kept.entry(row.partition).or_default();
+                    *most = row.depth.max(*most);
+                }
+            }
+        }
+        Ok(kept)
     }
 
     async fn cluster_warnings(&self, changes: &Changes) -> Vec<String> {

@@ -1,18 +1,23 @@
-//! Plans the deletion of a topic or a user.
+//! Plans the deletion of a topic, a group or a user.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::slice;
 
 use futures_util::future::LocalBoxFuture;
+use goatq_config::queue::GroupQueue;
 use goatq_metadata::decide::undelete::INTERNAL_TOPICS;
 use goatq_protocol::message::DescribeLogDirsRequest;
 use goatq_protocol::message::describe_log_dirs::DescribableLogDirTopic;
+use goatq_rpc::access::AccessCall;
 use goatq_storage::io::Space;
 
 use super::mirrored::{Copying, actor};
 use super::{Plan, Step, figure, records, span};
 use crate::acls::Acl;
-use crate::configs::value_of;
+use crate::configs::{Resource, value_of};
 use crate::doctor::nodes::{RESERVE_KEYS, reserve};
+use crate::groups::{GroupType, IS_QUEUE};
+use crate::queue_setup::configs::overrides;
 use crate::queues::{self, QueuePartition};
 use crate::topics::Topic;
 use crate::{Admin, AdminError, ErrorKind, Result, count};
@@ -82,24 +87,46 @@ impl Admin {
                 warnings.extend((number != Some(0)).then(|| format!("Topic {name} has {}.", records(number))));
                 let topic = topics.iter().find(|topic| topic.name == *name);
                 warnings.extend(queue_warnings(name, topic, rows.as_deref().unwrap_or_default()));
-                let id = topic.map(|topic| topic.id.clone());
-                let identity = id.as_ref().map(|id| format!(" Its id is {id}.")).unwrap_or_default();
+                let identity = topic.map(|topic| format!(" Its id is {}.", topic.id)).unwrap_or_default();
                 let changes = vec![format!("Delete topic {name} and all its records.{identity}")];
-                Plan { changes, warnings, steps: vec![Step::DeleteTopic(name.clone(), id)] }
+                Plan { changes, warnings, steps: vec![Step::DeleteTopic(name.clone())], ..Plan::for_topic(topic) }
             };
             names.iter().map(plan).collect()
         })
     }
 
-    /// Refuses another topic of that name than the one that was planned.
-    pub(super) async fn delete_planned_topic(&self, name: &str, id: Option<&str>) -> Result<()> {
-        if let Some(id) = id
-            && figure(self.topic(name)).await.is_some_and(|topic| topic.id != id)
-        {
-            let message = format!("topic {name} was deleted and created again meanwhile, so it stays");
-            return Err(AdminError::new(ErrorKind::Conflict, message));
+    /// Refuses what the broker would: a group with members, and a queue.
+    pub async fn plan_group_deletion(&self, name: &str) -> Result<Plan> {
+        let group = self.group(name).await?;
+        let topics = group.topics();
+        if let Some(error) = &group.error {
+            return Err(error.clone());
         }
-        self.delete_topic(name).await
+        let conflict = |why: &str| Err(AdminError::new(ErrorKind::Conflict, why).about(format_args!("group {name}")));
+        let mut plan = Plan::default();
+        if group.listing.group_type == GroupType::Share {
+            match figure(overrides(self, Resource::Group(name.to_owned()))).await {
+                Some(stored) if GroupQueue::build(&stored).keeps_group() && !topics.is_empty() => {
+                    return conflict(IS_QUEUE);
+                }
+                Some(_) if !topics.is_empty() => {}
+                _ => plan.warnings.push("If the group is a queue that has a topic, the broker keeps it.".to_owned()),
+            }
+        }
+        if !group.members.is_empty() {
+            return conflict(&format!("it has {}; stop them first", count(group.members.len(), "member")));
+        }
+        for (_, jobs) in self.waiting_jobs(slice::from_ref(&group)).await {
+            let jobs =
+                jobs.map_or_else(|| "an unknown number of waiting jobs".to_owned(), |it| count(it, "waiting job"));
+            plan.warnings.push(format!("Share group {name} loses {jobs}."));
+        }
+        let names = Vec::from_iter(topics.iter().map(String::as_str)).join(", ");
+        let known = if names.is_empty() { String::new() } else { format!(", such as those in {names}") };
+        plan.changes.push(format!("Delete group {name} and all its committed offsets{known}."));
+        plan.warnings.extend(self.undone_offsets(&[(name, topics)]).await.concat());
+        plan.steps.push(Step::DeleteGroup(name.to_owned()));
+        Ok(plan)
     }
 
     /// Returns the topics that have data in a log directory with less than twice its reserve, each with that broker.
@@ -125,6 +152,7 @@ impl Admin {
     /// `is_caller` says whether this is the login with which the user acts.
     pub async fn plan_user_deletion(&self, name: &str, is_caller: bool) -> Result<Plan> {
         self.user(name).await?;
+        self.preflight(&AccessCall::UserDeletion { user: name.to_owned() }).await?;
         let mut plan = Plan::default();
         plan.changes.push(format!("Delete user {name}. Its sessions end, and its ACLs and quotas remain."));
         if is_caller {

@@ -62,6 +62,7 @@ impl Plan {
             changes: vec![format!("Delete {}. Its topics then follow {next}.", rule_name(prefix))],
             warnings: wider.map(breaches).unwrap_or_default(),
             steps: vec![Step::ChangeGuardrails(change)],
+            topic: None,
         })
     }
 }

@@ -9,8 +9,8 @@ use serde::Serialize;
 use super::{Plan, Step, ids};
 use crate::cluster::{Cluster, Reassignment};
 use crate::configs::{Resource, min_in_sync};
-use crate::topics::{Partition, Topic, partition_sizes};
-use crate::{Admin, AdminError, Result, count, size};
+use crate::topics::{Partition, PartitionSizes, Topic};
+use crate::{Admin, AdminError, ErrorKind, Result, count, size};
 
 /// A move in progress.
 #[derive(Debug, Serialize)]
@@ -62,7 +62,7 @@ impl Admin {
         Box::pin(async move {
             let (moves, cluster) = tokio::try_join!(self.reassignments(), self.cluster())?;
             check_target(topic, &cluster, to)?;
-            let mut plan = Plan::default();
+            let mut plan = Plan::for_topic(Some(topic));
             let mut targets = Vec::new();
             let mut factors = Vec::new();
             for Partition { partition: index, replicas, .. } in &topic.partitions {
@@ -113,21 +113,42 @@ impl Admin {
         warnings
     }
 
-    /// Plans to cancel the moves of these partitions. Kafka's cancellation forgets the order of the replicas, which
-    /// would change the leader at the next preferred election. So the leader comes first again.
+    /// Plans to cancel the moves of these partitions. As in Kafka, a move overwrites the earlier order of the
+    /// replicas. The leader comes first, so that the next preferred election does not replace it.
     pub async fn plan_revert(&self, topic: &Topic) -> Result<Plan> {
         let moves = self.reassignments().await?;
-        let mut plan = Plan::default();
+        let mut plan = Plan::for_topic(Some(topic));
         let mut cancelled = Vec::new();
         let mut reordered = Vec::new();
-        for Partition { partition: index, leader, .. } in &topic.partitions {
+        for Partition { partition: index, leader, isr, .. } in &topic.partitions {
             let Some(moving) = move_of(&moves, topic, *index) else { continue };
             let mut original = without(&moving.replicas, &moving.adding);
-            if let Some(position @ 1..) = original.iter().position(|id| Some(*id) == *leader) {
+            let name = format!("{}-{index}", topic.name);
+            // The controller replaces a leader that the move has added by the first replica in sync.
+            let staying = original.iter().position(|id| Some(*id) == *leader);
+            let Some(position) = staying.or_else(|| original.iter().position(|id| isr.contains(id))) else {
+                let message = format!("no earlier replica of {name} is in sync; wait for one, or let the move finish");
+                return Err(AdminError::new(ErrorKind::Conflict, message));
+            };
+            if position > 0 {
                 original[..=position].rotate_right(1);
                 reordered.push((*index, Some(original.clone())));
             }
-            plan.changes.push(format!("Return {}-{index} to brokers {}.", topic.name, ids(&original)));
+            let leads = match (staying, leader) {
+                (Some(_), _) => "stays the leader",
+                (None, Some(_)) => "becomes the leader",
+                (None, None) => "leads once it is back",
+            };
+            plan.changes.push(format!(
+                "Cancel the move of {name}. Its replicas will be {}, in this order. Broker {} {leads}.",
+                ids(&original),
+                original[0]
+            ));
+            if original.len() > 1 {
+                plan.warnings.push(format!(
+                    "The order that {name} had before the move is unknown. To prefer another leader, reassign it."
+                ));
+            }
             cancelled.push((*index, None));
         }
         for targets in [cancelled, reordered].into_iter().filter(|targets| !targets.is_empty()) {
@@ -144,7 +165,7 @@ impl Admin {
                 return Ok(Vec::new());
             }
             let (cluster, dirs) = tokio::try_join!(self.cluster(), self.log_dirs(true))?;
-            let sizes = partition_sizes(&dirs);
+            let sizes = PartitionSizes::in_dirs(&dirs);
             let mut copied = BTreeMap::new();
             for dir in &dirs {
                 copied
@@ -155,7 +176,7 @@ impl Admin {
                 let key = (reassignment.topic.as_str(), reassignment.partition);
                 let Reassignment { replicas, adding, removing, .. } = &reassignment;
                 let has_source = without(replicas, adding).iter().any(responds);
-                let bytes = sizes.get(&key).filter(|_| has_source).map(|bytes| bytes * adding.len() as u64);
+                let bytes = sizes.get(key.0, key.1).filter(|_| has_source).map(|bytes| bytes * adding.len() as u64);
                 let copied_bytes = adding.iter().filter_map(|id| copied.get(&(*id, key))).sum();
                 // After the copy, the move also waits for enough of the replicas that stay.
                 let is_copied = bytes.is_some_and(|bytes| copied_bytes >= bytes);

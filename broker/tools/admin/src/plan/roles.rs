@@ -2,8 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use goatq_auth::authorizer::WILDCARD_PRINCIPAL;
-use goatq_metadata::image::GROUP_PREFIX;
+use goatq_auth::authorizer::can_be_member;
 
 use super::{Plan, Step, figure, invalid, typed_principal};
 use crate::acls::Acl;
@@ -29,7 +28,7 @@ fn typed_members(typed: &[String]) -> Result<BTreeSet<String>> {
             )));
         }
         let member = typed_principal(text)?;
-        if member == WILDCARD_PRINCIPAL || !(member.starts_with("User:") || member.starts_with(GROUP_PREFIX)) {
+        if !can_be_member(&member) {
             return Err(invalid(format!("{member} cannot be a member; write one User:NAME or one Group:NAME")));
         }
         Ok(member)
@@ -106,15 +105,21 @@ impl Admin {
         }
     }
 
-    async fn plan_deletion(&self, plan: &mut Plan, removed: Vec<Acl>) {
+    /// Adds the step that deletes ACLs and memberships at once, with its warnings.
+    pub(super) async fn plan_deletion(&self, plan: &mut Plan, removed: Vec<Acl>) {
         plan.warnings.extend(self.stops(&[], &removed).await);
         plan.warnings.extend(self.undone_revocations().await);
         plan.steps.push(Step::DeleteAcls(removed));
     }
 
     pub(super) async fn stops(&self, added: &[Acl], removed: &[Acl]) -> Vec<String> {
-        // Without the right, the change itself fails and says why.
-        let impact = async { Ok(if_allowed(self.impact(added, removed).await)?.unwrap_or_default()) };
+        let impact = async {
+            if !self.knows_roles().await? {
+                return Ok(Vec::new());
+            }
+            // Without the right, the change itself fails and says why.
+            Ok(if_allowed(self.impact(added, removed).await)?.unwrap_or_default())
+        };
         let unknown = || vec!["No broker has said whether this stops a queue or a mirror.".to_owned()];
         figure(impact).await.unwrap_or_else(unknown)
     }

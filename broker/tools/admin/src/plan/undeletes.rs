@@ -1,6 +1,7 @@
 //! Plans an undelete.
 
 use goatq_protocol::Uuid;
+use goatq_rpc::access::AccessCall;
 use goatq_rpc::inventory::StateKind;
 use goatq_rpc::undelete::DeletedTopic;
 
@@ -26,6 +27,7 @@ impl Admin {
     pub async fn plan_undelete(&self, id: Uuid, name: &str) -> Result<Plan> {
         let unknown = || AdminError::new(ErrorKind::NotFound, format!("there is no recoverable topic with id {id}"));
         let topic = self.deleted_topics().await?.into_iter().find(|topic| topic.id == id).ok_or_else(unknown)?;
+        self.preflight(&AccessCall::Undelete { topic_id: id, name: name.to_owned() }).await?;
         if self.topic(name).await.is_ok() {
             return Err(AdminError::new(ErrorKind::AlreadyExists, format!("topic {name} already exists")));
         }
@@ -33,6 +35,6 @@ impl Admin {
         if topic.name != name {
             changes.push(format!("Name it {name}, and create the DENY rules of the old name for the new one."));
         }
-        Ok(Plan { changes, warnings: undelete_warnings(&topic, name), steps: Vec::new() })
+        Ok(Plan { changes, warnings: undelete_warnings(&topic, name), ..Plan::default() })
     }
 }

@@ -59,12 +59,22 @@ impl QueueChange {
                 return Err(usage("the queue reads no topic yet; name one with --topic"));
             };
             let replicas = first.replication_factor().try_into().ok();
+            let mut implied = Changes::new();
+            let needs_queue = shared.iter().any(|(key, value)| key.starts_with("queue.") && value.is_some());
+            if (needs_queue || !added.is_empty()) && !shared.contains_key(QUEUE_ENABLE) {
+                implied.extend([set(QUEUE_ENABLE, "true")]);
+                for topic in &topics {
+                    let stored = configs::overrides(admin, Resource::Topic(topic.clone())).await;
+                    configs::note_implied(operator, topic, &stored.unwrap_or_default(), &implied);
+                }
+            }
             let warnings = configs::lost_backlogs(admin, &added, (&own, &shared)).await;
             configs::confirm_losses(admin, operator, (queue, &topics), (&own, &shared), warnings).await?;
-            configs::prepare_dead_letters(admin, &own, replicas).await?;
-            if !added.is_empty() || shared.iter().any(|(key, value)| key.starts_with("queue.") && value.is_some()) {
-                shared.entry(QUEUE_ENABLE.to_owned()).or_insert_with(|| Some("true".to_owned()));
+            for topic in &found {
+                admin.require_same_topic(&topic.name, &topic.id).await?;
             }
+            configs::prepare_dead_letters(admin, &own, replicas).await?;
+            shared.append(&mut implied);
             // A new dead-letter topic must be in place before a TTL applies.
             configs::alter_group(admin, queue, &own).await?;
             for topic in topics.iter().filter(|_| !shared.is_empty()) {

@@ -15,7 +15,7 @@ use crate::plan::{figure, records};
 use crate::topics::NewTopic;
 use crate::{Admin, ErrorKind, queues};
 
-pub(super) const QUEUE_ENABLE: &str = "queue.enable";
+pub(crate) const QUEUE_ENABLE: &str = "queue.enable";
 /// Fits a record from the largest decompressed batch of a queue, with a dead letter's headers.
 const MAX_DEAD_LETTER_BYTES: usize = 17 << 20;
 /// The configs that can remove waiting records.
@@ -103,6 +103,18 @@ pub(super) async fn create_or_alter(admin: &Admin, mut topic: NewTopic, changes:
     set_up.await.with_context(|| format!("cannot set up topic {}", topic.name))
 }
 
+/// Tells the operator of the configs that they have not named, and that an existing topic with the `stored` ones gets.
+pub(super) fn note_implied(operator: &dyn Operator, topic: &str, stored: &BTreeMap<String, String>, implied: &Changes) {
+    let new = implied.iter().filter(|(key, value)| stored.get(*key) != value.as_ref());
+    let new = Vec::from_iter(new.filter_map(|(key, value)| Some(format!("{key}={}", value.as_ref()?))));
+    if !new.is_empty() {
+        operator.note(&format!(
+            "This sets {} on the existing topic {topic}. The broker then checks the goatq- headers of all its producers.",
+            new.join(" and ")
+        ));
+    }
+}
+
 /// Asks before changes that would remove waiting records from this queue, or from another one on its topics. Warns of
 /// the changes to its topics as `goatq topic alter` does, after the caller's own `warnings`.
 pub(super) async fn confirm_losses(
@@ -121,7 +133,7 @@ pub(super) async fn confirm_losses(
     }
     match lost_jobs(admin, operator, (queue, topics), (own, shared)).await? {
         Some(question) => operator.confirm(&[warnings, vec![question]].concat().join(" ")),
-        None if warnings.is_empty() => Ok(()),
+        None if warnings.is_empty() => operator.proceed(),
         None => operator.warn(&warnings.join(" ")),
     }
 }

@@ -98,26 +98,29 @@ impl NewQueue {
             }
             let (mut own, mut topic_changes) = configs::split(changes);
             configs::validate(admin, queue, &own).await?;
+            let mut implied = Changes::new();
+            for (key, value) in NEW_TOPIC_CONFIGS {
+                // The timestamp type of an existing topic concerns its other consumers too.
+                let applies = topic_configs.is_none() || !is_enabled && key.starts_with("queue.");
+                if (key == QUEUE_ENABLE || registers && applies) && !topic_changes.contains_key(key) {
+                    implied.extend([set(key, value)]);
+                }
+            }
+            if let Some(stored) = &topic_configs {
+                self.note_kept_shape(admin, operator).await?;
+                configs::note_implied(operator, topic, stored, &implied);
+            }
             let others = [topic.to_owned()].into();
             let backlog = Vec::from_iter((self.from != Position::End).then(|| topic.to_owned()));
             let warnings = configs::lost_backlogs(admin, &backlog, (&own, &topic_changes)).await;
             configs::confirm_losses(admin, operator, (queue, &others), (&Changes::new(), &topic_changes), warnings)
                 .await?;
-            for (key, value) in NEW_TOPIC_CONFIGS {
-                // The timestamp type of an existing topic concerns its other consumers too.
-                let applies = topic_configs.is_none() || !is_enabled && key.starts_with("queue.");
-                if key == QUEUE_ENABLE || registers && applies {
-                    topic_changes.entry(key.to_owned()).or_insert_with(|| Some(value.to_owned()));
-                }
-            }
+            topic_changes.append(&mut implied);
             let Self { partitions, replication_factor, .. } = *self;
             let new = NewTopic { name: topic.to_owned(), partitions, replication_factor, configs: BTreeMap::new() };
             let created = configs::create_or_alter(admin, new, &topic_changes).await?;
-            if !created && (partitions.is_some() || replication_factor.is_some()) {
-                let existing = admin.topic(topic).await?;
-                let count = count(existing.partitions.len(), "partition");
-                let factor = existing.replication_factor();
-                operator.note(&format!("Topic {topic} exists, and keeps its {count} and replication factor {factor}."));
+            if !created && topic_configs.is_none() {
+                self.note_kept_shape(admin, operator).await?;
             }
             let register = async {
                 configs::prepare_dead_letters(admin, &own, replication_factor).await?;
@@ -134,6 +137,18 @@ impl NewQueue {
             let dead_letter_topic = dead_letter_topic(&own).map(str::to_owned);
             Ok(Creation::Created { topic: topic.to_owned(), is_topic_new: created, dead_letter_topic })
         })
+    }
+
+    /// Says that an existing topic does not get the partitions or replicas that the operator has named.
+    async fn note_kept_shape(&self, admin: &Admin, operator: &dyn Operator) -> crate::Result<()> {
+        if self.partitions.is_some() || self.replication_factor.is_some() {
+            let topic = self.topic();
+            let existing = admin.topic(topic).await?;
+            let count = count(existing.partitions.len(), "partition");
+            let factor = existing.replication_factor();
+            operator.note(&format!("Topic {topic} exists, and keeps its {count} and replication factor {factor}."));
+        }
+        Ok(())
     }
 
     fn report_existing(&self, settings: &GroupQueue) -> anyhow::Result<Creation> {

@@ -64,6 +64,8 @@ impl Move {
             if self.dry_run {
                 return self.args.preview(&plan);
             }
+            plan.changes.iter().for_each(|change| self.args.note(change));
+            plan.warnings.iter().for_each(|warning| warn(warning));
             plan.apply(admin).await?;
         } else {
             let plan = admin.plan_move(&topic, &self.to).await?;

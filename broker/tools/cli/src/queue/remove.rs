@@ -73,9 +73,11 @@ impl Delete {
         let summary = if_found(admin.describe_queue(queue).await)?.map(|detail| detail.summary);
         let (counted, depth) = summary.map_or((Counted::All, 0), |it| (it.counted, it.depth));
         let topics = if deleted.is_empty() { String::new() } else { format!(" and its topic {}", deleted.join(", ")) };
+        let shown = admin.topics(Some(&deleted)).await?;
         args.confirm(format!("Delete queue {queue} with {}{topics}?", counted.describe(depth, "unfinished job")))?;
-        for topic in &deleted {
-            if_found(admin.delete_topic(topic).await)?;
+        for topic in &shown {
+            admin.require_same_topic(&topic.name, &topic.id).await?;
+            if_found(admin.delete_topic(&topic.name).await)?;
         }
         // The broker keeps the group of a queue that still has a topic. By then it has checked the user's right.
         let is_kept = match if_found(admin.delete_group(queue).await) {

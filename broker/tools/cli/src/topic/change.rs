@@ -224,6 +224,7 @@ impl Alter {
 impl Trim {
     pub(super) async fn run(&self, admin: &Admin, args: &ClientArgs) -> anyhow::Result<ExitCode> {
         let selection = BTreeMap::from([(self.topic.clone(), self.partitions.clone())]);
+        let topic = admin.topic(&self.topic).await?;
         let mut cuts = admin.locate(&selection, self.before, false).await?;
         parse::check_offset(self.before, cuts.iter().map(|cut| cut.offset))?;
         cuts.retain(|cut| cut.offset > cut.start);
@@ -237,6 +238,7 @@ impl Trim {
         args.note(table);
         let records = count(cuts.iter().map(|cut| cut.offset - cut.start).sum::<i64>(), "record");
         args.confirm(format!("Delete up to {records} from topic {}?", self.topic))?;
+        admin.require_same_topic(&topic.name, &topic.id).await?;
         admin.delete_records(&self.topic, &cuts.iter().map(|cut| (cut.partition, cut.offset)).collect()).await?;
         args.finish(&result, || format!("Trimmed topic {}.", self.topic))
     }

@@ -10,8 +10,9 @@ use serde_json::json;
 
 use crate::connect::ClientArgs;
 use crate::exit::usage;
-use crate::table::{Table, count, list, optional};
+use crate::table::{Table, count, list, optional, size};
 use goatq_admin::plan::undeletes::{not_carried, undelete_warnings};
+use goatq_admin::undelete::DeletedSummary;
 use goatq_admin::{Admin, AdminError, ErrorKind};
 
 #[derive(Debug, Args)]
@@ -64,7 +65,7 @@ impl Selection {
     async fn one(&self, admin: &Admin, args: &ClientArgs) -> anyhow::Result<DeletedTopic> {
         let mut topics = self.all(admin).await?;
         if topics.len() > 1 {
-            args.note(table(&topics));
+            args.note(table(&admin.summarize_deleted(topics).await));
             return Err(usage("several deleted topics have this name; choose one with --id"));
         }
         if let Some(topic) = topics.pop() {
@@ -78,7 +79,7 @@ impl Selection {
 impl Undelete {
     pub(super) async fn run(&self, admin: &Admin, args: &ClientArgs) -> anyhow::Result<ExitCode> {
         if self.list || (self.selection.topic.is_none() && self.selection.id.is_none()) {
-            let topics = self.selection.all(admin).await?;
+            let topics = admin.summarize_deleted(self.selection.all(admin).await?).await;
             if topics.is_empty() {
                 let hint = admin.undelete_hint().await;
                 return args.finish(&topics, || table(&topics).or(&format!("No recoverable topics. {hint}.")));
@@ -110,12 +111,13 @@ impl Purge {
     pub(super) async fn run(&self, admin: &Admin, args: &ClientArgs) -> anyhow::Result<ExitCode> {
         let topics =
             if self.all { self.selection.all(admin).await? } else { vec![self.selection.one(admin, args).await?] };
+        let topics = admin.summarize_deleted(topics).await;
         let counted = count(topics.len(), "deleted topic");
         if !topics.is_empty() {
             args.note(table(&topics));
             args.confirm(format!("Purge {counted}? This cannot be undone."))?;
         }
-        for (done, topic) in topics.iter().enumerate() {
+        for (done, DeletedSummary { topic, .. }) in topics.iter().enumerate() {
             let place = format!("purged {done} of {counted}, but not {}", topic.name);
             admin.purge_topic(topic.id).await.map_err(|error| error.about(place))?;
         }
@@ -131,11 +133,12 @@ fn state(topic: &DeletedTopic) -> String {
     }
 }
 
-fn table(topics: &[DeletedTopic]) -> Table {
+fn table(topics: &[DeletedSummary]) -> Table {
     let time = |ms: i64| optional(Timestamp::from_second(ms / 1000).ok());
-    let mut table = Table::new(&["TOPIC", "ID", "PARTITIONS", "DELETED", "EXPIRES", "STATE"]);
-    for it in topics {
-        table.row(&[&it.name, &it.id, &it.partitions, &time(it.deleted_ms), &time(it.expires_ms), &state(it)]);
+    let mut table = Table::new(&["TOPIC", "ID", "PARTITIONS", "DELETED", "EXPIRES", "STATE", "SIZE"]);
+    for DeletedSummary { topic: it, bytes } in topics {
+        let size = optional(bytes.map(size));
+        table.row(&[&it.name, &it.id, &it.partitions, &time(it.deleted_ms), &time(it.expires_ms), &state(it), &size]);
     }
     table
 }

@@ -208,6 +208,7 @@ mod tests {
                 name: name.into(),
                 value: Some(value.into()),
                 source: if text.starts_with('+') { "topic" } else { "default" },
+                configured: None,
                 read_only: false,
                 sensitive: false,
             });
