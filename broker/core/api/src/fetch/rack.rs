@@ -1,7 +1,7 @@
 //! Chooses the replica from which a consumer with `client.rack` reads (KIP-392).
 //!
-//! The leader selects as Kafka's `RackAwareReplicaSelector` does. Unlike in Kafka, a follower also sends consumers back,
-//! by naming the leader as their preferred replica. An error would not do: franz-go stays with the follower after it.
+//! The leader selects as Kafka's `RackAwareReplicaSelector` does. Unlike in Kafka, a follower also sends consumers
+//! back, by naming the leader as their preferred replica. After an error, franz-go would stay with the follower.
 
 use std::time::Duration;
 

@@ -1,4 +1,6 @@
-//! Finds the paused queues. It reads only the metadata, because a pause does not make a node unhealthy.
+//! Finds the paused queues among the groups whose configs the user may describe.
+//!
+//! Nodes do not report a pause among their problems, because it does not make them unhealthy.
 
 use goatq_config::queue::pause::{self, PAUSED};
 use goatq_metadata::image::ConfigKind;
@@ -6,6 +8,7 @@ use goatq_protocol::message::ListConfigResourcesRequest;
 
 use super::{Finding, Severity};
 use crate::configs::{MAX_TOPICS_PER_REQUEST, Resource, describe_request, entries, value_of};
+use crate::queue_setup::configs::if_allowed;
 use crate::{Admin, Result, Target};
 
 pub(super) const CHECK: &str = "queues";
@@ -21,7 +24,8 @@ pub(super) async fn check(admin: &Admin) -> Result<Vec<Finding>> {
     let mut paused = Vec::new();
     for groups in groups.chunks(MAX_TOPICS_PER_REQUEST) {
         for result in admin.send(Target::Any, &describe_request(groups, &[PAUSED]), 4).await?.results {
-            if value_of::<String>(&entries(&result)?, PAUSED).is_some_and(|it| it.trim().eq_ignore_ascii_case("true")) {
+            let configs = if_allowed(entries(&result))?.unwrap_or_default();
+            if value_of::<String>(&configs, PAUSED).is_some_and(|it| it.trim().eq_ignore_ascii_case("true")) {
                 paused.push(result.resource_name);
             }
         }
