@@ -134,8 +134,8 @@ run_linters() {
   actionlint
   integration/run lint
   go -C integration/suites/clients/sarama vet .
-  gofmt -d integration/suites/clients/go/{app,month,schemas,sqs} | diff /dev/null -
-  go -C integration/suites/clients/go vet ./app ./month ./schemas ./sqs
+  gofmt -d integration/suites/clients/go/{app,month,retrying,schemas,sqs} | diff /dev/null -
+  go -C integration/suites/clients/go vet ./app ./month ./retrying ./schemas ./sqs
   require_console_packages
   local linters=broker/console/node_modules/.bin clients=(integration/suites/clients/javascript/{app,schemas,sqs}.js)
   $linters/prettier --check --log-level warn --config broker/console/package.json "${clients[@]}"

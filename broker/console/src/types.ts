@@ -230,7 +230,20 @@ export interface OffsetChange {
 
 export interface ResetPlan {
   changes: OffsetChange[];
+  topic_ids: Record<string, string>;
   warnings?: string[];
+  rejoin?: Rejoin;
+}
+
+export interface RejoinedMember extends Member {
+  offsets: Record<string, Record<number, number>>;
+}
+
+export interface Rejoin {
+  removed: number;
+  members: RejoinedMember[] | null;
+  missing: unknown[];
+  warning: string | null;
 }
 
 export interface Reassignment {

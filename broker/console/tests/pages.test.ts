@@ -235,6 +235,22 @@ test("a live group shows its members and lag over time", async () => {
   await tab.screenshot("group");
 });
 
+test("a running group is reset, and the dialog shows who has rejoined", async () => {
+  await tab.go("group?name=billing");
+  await tab.row("orders: 0, 1, 2, 3, 4, 5").waitFor();
+  await tab.press("Reset offsets");
+  await tab.see("or let the reset remove them");
+  await tab.page.getByLabel("Remove the members").check();
+  await tab.choose("Reset to", "Latest");
+  await tab.press("Preview");
+  await tab.see("also in partitions that this reset does not name");
+  await tab.press("Reset");
+  await tab.see("Reset 6 offsets. 1 of 1 member rejoined.");
+  await tab.row(/orders-0 at \d/).waitFor();
+  await tab.screenshot("rejoined");
+  await tab.press("Close");
+});
+
 test("a reassignment is started, listed and reverted", async () => {
   await node.call("POST", "topics", {
     name: "images",

@@ -199,6 +199,29 @@ test("a reset commits the offsets of its preview", async () => {
   await tab.see("Group billing is a classic group");
 });
 
+test("a previewed reset fails if its topic is new, or if the offset of its shift has moved", async () => {
+  await createOn("parcels", "1");
+  await produce("parcels", 5);
+  await node.createGroup("shipping", "parcels");
+  await tab.go("group?name=shipping");
+  await tab.press("Reset offsets");
+  await tab.choose("Reset to", "Relative");
+  await tab.fill({ "Shift by": "1" });
+  await tab.press("Preview");
+  await tab.row(/01$/).waitFor();
+  await command(node, "group", "reset-offsets", "shipping", "--to", "3", "-y");
+  await tab.press("Reset");
+  await tab.see("is no longer 0");
+  await tab.choose("Reset to", "Latest");
+  await tab.press("Preview");
+  await tab.row(/35$/).waitFor();
+  await command(node, "topic", "delete", "parcels", "-y");
+  await createOn("parcels", "1");
+  await tab.press("Reset");
+  await tab.see("parcels was deleted and created again meanwhile");
+  await tab.press("Cancel");
+});
+
 test("a move shows its bytes, its form holds the target, and a revert keeps the leader", async () => {
   await createOn("images", "2,3", { "leader.replication.throttled.replicas": "*" });
   // A move keeps a leader that is among its replicas.

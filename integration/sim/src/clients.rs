@@ -12,5 +12,6 @@ pub(crate) mod mirror;
 pub(crate) mod neighbors;
 pub(crate) mod past;
 pub(crate) mod queue;
+pub(crate) mod resetter;
 pub(crate) mod tiered;
 pub(crate) mod undeleter;

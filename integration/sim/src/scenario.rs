@@ -4,7 +4,7 @@
 use clap::ValueEnum;
 
 use crate::incidents::scenarios;
-use crate::simulation::{Options, Report, run_cut_link, run_queue_handovers};
+use crate::simulation::{Options, Report, run_cut_link, run_group_resets, run_queue_handovers};
 
 /// A cluster and its faults.
 #[derive(Debug, Clone, Copy, ValueEnum)]
@@ -21,6 +21,9 @@ pub enum Scenario {
     SmallNewDisk,
     /// Each leader in turn is cut off, and then paused, for less than a session.
     ShortCuts,
+    /// A running group is reset again and again, at short timeouts. Its coordinator crashes, and the seed draws further
+    /// faults.
+    GroupResets,
     /// A queue's leader goes into maintenance or stops while workers receive jobs, and during a pause, at short
     /// timeouts. An odd seed has only one node.
     QueueHandovers,
@@ -38,6 +41,7 @@ impl Scenario {
             Self::LastElection => scenarios::last_election(seed, options),
             Self::SmallNewDisk => scenarios::small_new_disk(seed, options),
             Self::ShortCuts => scenarios::short_cuts(seed, options),
+            Self::GroupResets => run_group_resets(seed, options),
             Self::QueueHandovers => run_queue_handovers(seed, options),
         }
     }

@@ -1,78 +1,16 @@
-import { useMemo, useState } from "preact/hooks";
-import { call, change, url, useQuery } from "../api";
+import { useMemo } from "preact/hooks";
+import { url, useQuery } from "../api";
 import { Chart } from "../components/chart";
-import { Action, Field, type Fields, Form, PlannedForm } from "../components/forms";
-import { Alert, Card, Empty, Loaded, Page, Stats, Warning } from "../components/layout";
+import { Action, PlannedForm } from "../components/forms";
+import { Alert, Card, Empty, Loaded, Page, Stats } from "../components/layout";
 import { MirrorNotes } from "../components/mirrored";
 import { PARTITION_COLUMNS, partitionId } from "../components/partitions";
-import { PositionFields, positionOf } from "../components/position";
 import { number, Table, text } from "../components/table";
-import { compact, count, ids, plural } from "../format";
+import { compact, count, ids } from "../format";
 import { lagHistory, recordLag } from "../lag";
 import { right } from "../rights";
-import type { Group, GroupOffset, Member, OffsetChange, ResetPlan } from "../types";
-
-function ResetForm({ group: { name, offsets, members } }: { group: Group }) {
-  const [plan, setPlan] = useState<ResetPlan>();
-  const submit = async (field: Fields) => {
-    const [topic, partition] = [field("topic"), field("partition")];
-    if (partition && !topic) throw new Error("Choose the topic that the partition belongs to.");
-    const topics = topic ? [{ topic, partitions: partition ? [Number(partition)] : [] }] : [];
-    const path = url("group/reset", { name });
-    if (!plan) {
-      setPlan(await call<ResetPlan>("POST", path, { topics, position: positionOf(field), dry_run: true }));
-      return null;
-    }
-    // The same position could lead to other offsets by now.
-    const offsets = [...Map.groupBy(plan.changes, (it) => it.topic)].map(([topic, changes]) => [
-      topic,
-      Object.fromEntries(changes.map(({ partition, to }) => [partition, to])),
-    ]);
-    const { changes } = await change<ResetPlan>("POST", path, { offsets: Object.fromEntries(offsets) });
-    const moved = changes.filter(({ to }, index) => to !== plan.changes[index]?.to).length;
-    const remark = moved > 0 ? ` ${count(moved)} had left the log, and went to its nearest offset.` : "";
-    return `Reset ${plural(changes.length, "offset")}.${remark}`;
-  };
-  return (
-    <Form button={plan ? "Reset" : "Preview"} destructive={!!plan} submit={submit}>
-      {members.length > 0 && (
-        <p class="notice warn">Stop the group's {plural(members.length, "member")} before you reset its offsets.</p>
-      )}
-      <div class="columns" onInput={() => setPlan(undefined)}>
-        <Field label="Topic">
-          <select name="topic">
-            <option value="">All topics</option>
-            {[...new Set(offsets.map(({ topic }) => topic))].map((topic) => (
-              <option key={topic}>{topic}</option>
-            ))}
-          </select>
-        </Field>
-        <Field label="Partition">
-          <input name="partition" type="number" min={0} placeholder="All" />
-        </Field>
-        <PositionFields label="Reset to" kinds={["start", "end", "timestamp", "offset", "shift"]} />
-      </div>
-      {plan?.warnings?.map((text) => (
-        <Warning text={text} />
-      ))}
-      {plan && (
-        <Card>
-          <Table<OffsetChange>
-            rows={plan.changes}
-            id={partitionId}
-            empty={<Empty title="Nothing to reset" />}
-            columns={[
-              text("Topic", (row) => row.topic),
-              text("Partition", (row) => row.partition),
-              number("From", (row) => row.from),
-              number("To", (row) => row.to),
-            ]}
-          />
-        </Card>
-      )}
-    </Form>
-  );
-}
+import type { Group, GroupOffset, Member } from "../types";
+import { ResetForm } from "./group-reset";
 
 function GroupActions({ group }: { group: Group }) {
   const topics = [...new Set(group.offsets.map(({ topic }) => topic))];

@@ -80,6 +80,7 @@ pub(crate) mod read_share_group_state_summary;
 pub mod relay;
 pub(crate) mod remove_raft_voter;
 pub(crate) mod renew_delegation_token;
+mod reset_group;
 pub(crate) mod sasl_authenticate;
 pub(crate) mod sasl_handshake;
 mod schema_leader;

@@ -16,6 +16,7 @@ use futures_util::future::{join_all, try_join};
 use goatq_config::broker::{GroupConfig, OffsetsConfig};
 use goatq_config::internal_topic::InternalTopic;
 use goatq_coordinator::group::error::GroupError;
+use goatq_coordinator::group::request::reset::{Reset, ResetError, ResetRequest};
 use goatq_coordinator::group::request::share::{ShareGroupRequest, ShareGroupResult};
 use goatq_coordinator::group::request::streams::{StreamsRequest, StreamsResult};
 use goatq_coordinator::group::request::{
@@ -291,6 +292,16 @@ impl GroupCoordinator {
         match response {
             GroupResponse::Commit(result) => result,
             _ => Err(GroupError::Unexpected),
+        }
+    }
+
+    /// Resets a group's offsets. As for a commit, an empty group id is allowed.
+    pub async fn reset(&self, holder: Holder, request: ResetRequest) -> Result<Reset, ResetError> {
+        let group = request.commit.group.clone();
+        self.follow_renames(self.partition_of(&group)).await.map_err(GroupError::from)?;
+        match self.call(&group, GroupRequest::Reset(request).charged_to(holder)).await? {
+            GroupResponse::Reset(result) => result,
+            _ => Err(GroupError::Unexpected.into()),
         }
     }
 

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use bytestring::ByteString;
@@ -49,7 +50,7 @@ macro_rules! sum_of_fields {
 }
 pub(crate) use sum_of_fields;
 
-sum_of_fields! { () {} i16 {} i32 {} usize {} Uuid {} }
+sum_of_fields! { () {} i16 {} i32 {} usize {} Uuid {} Duration {} }
 
 impl Footprint for ByteString {
     fn footprint(&self) -> usize {

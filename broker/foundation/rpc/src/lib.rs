@@ -19,6 +19,7 @@ pub mod queue_backlog;
 pub mod queue_messages;
 pub mod queue_state;
 pub mod read_replica;
+pub mod reset_group;
 pub mod restore;
 pub mod schema_leader;
 pub mod schema_registry;
@@ -63,6 +64,7 @@ private_apis! {
     Scrub => scrub;
     Access => access;
     Guardrails => guardrails;
+    ResetGroup => reset_group;
 }
 
 impl PrivateApi {
@@ -100,6 +102,7 @@ impl PrivateApi {
                 | Self::QueueBacklog
                 | Self::QueueMessages
                 | Self::QueueState
+                | Self::ResetGroup
                 | Self::SchemaLeader
                 | Self::WriteDeadLetters
         )

@@ -1,5 +1,8 @@
 //! The routes of the JSON API, which docs/reference/console-api.md describes.
 
+use std::collections::BTreeMap;
+use std::time::Duration;
+
 use axum::response::Response;
 use goatq_admin::ErrorKind;
 use goatq_admin::acls::AclFilter;
@@ -17,6 +20,9 @@ use crate::server::http::error::{HttpError, Result};
 /// The iteration counts that brokers accept. They are checked here because this node does the hashing.
 const SCRAM_ITERATIONS: std::ops::RangeInclusive<i32> = 4096..=16_384;
 
+/// How long a reset waits for the members that it has removed. The whole call must end within its timeout.
+const REJOIN_WAIT: Duration = Duration::from_secs(20);
+
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct PartitionCount {
@@ -31,6 +37,14 @@ struct Reset {
     position: Option<Position>,
     /// The offsets of a preview, in place of the fields above.
     offsets: Option<PartitionOffsets>,
+    /// The preview's topic ids, which must still be current.
+    #[serde(default)]
+    topic_ids: BTreeMap<String, String>,
+    /// The offsets from which the preview has shifted, which the group must still have.
+    #[serde(default)]
+    shifted_from: PartitionOffsets,
+    #[serde(default)]
+    remove_members: bool,
     #[serde(default)]
     dry_run: bool,
 }
@@ -140,7 +154,7 @@ fn resource(call: &Call) -> Result<Resource> {
 }
 
 async fn reset_offsets(call: &Call) -> Result<Response> {
-    let Reset { topics, position, offsets, dry_run } = call.body()?;
+    let Reset { topics, position, offsets, topic_ids, shifted_from, remove_members, dry_run } = call.body()?;
     let group = call.parameter("name")?;
     let mut plan = match (position, offsets) {
         (Some(position), None) => call.admin.plan_reset(group, &topics, position).await?,
@@ -149,10 +163,15 @@ async fn reset_offsets(call: &Call) -> Result<Response> {
         }
         _ => return Err(invalid("give either a position, with any topics, or offsets")),
     };
+    plan.follow_preview(&topic_ids, shifted_from);
+    if remove_members {
+        call.admin.plan_running_reset(&mut plan).await?;
+    }
     if dry_run {
         call.admin.warn_of_resets(std::slice::from_mut(&mut plan)).await;
     } else {
-        call.admin.apply_reset(&plan).await?;
+        let removed = call.admin.apply_reset(&plan).await?;
+        call.admin.await_rejoin(&mut plan, &removed, REJOIN_WAIT).await;
     }
     json(Ok(plan))
 }

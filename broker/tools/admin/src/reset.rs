@@ -1,17 +1,20 @@
 //! Resets a group's offsets in two steps, so that the user can review the plan.
+//!
+//! `apply` sends the plan, and `running` has what only a group with members needs.
+
+mod apply;
+mod running;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::LocalBoxFuture;
-use goatq_protocol::message::alter_share_group_offsets::{AlterSharePartition, AlterShareTopic};
-use goatq_protocol::message::offset_commit::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
-use goatq_protocol::message::{AlterShareGroupOffsetsRequest, OffsetCommitRequest};
 use serde::{Deserialize, Serialize};
 
-use super::error::{check_all, check_partition, on_topic};
 use super::groups::GroupType;
 use super::offsets::{Located, Position};
-use super::{Admin, AdminError, ErrorKind, Result, check, count};
+use super::{Admin, AdminError, ErrorKind, Result, count};
+pub(crate) use apply::commit_request;
+pub use running::{Rejoin, RejoinedMember};
 
 /// Offsets by topic and partition.
 pub type PartitionOffsets = BTreeMap<String, BTreeMap<i32, i64>>;
@@ -32,13 +35,26 @@ pub struct ResetPlan {
     pub group_type: GroupType,
     /// If false, applying the plan creates the group.
     pub exists: bool,
-    /// The coordinator refuses the plan while the group has members.
+    /// The coordinator refuses the plan while the group has members, except after [`Admin::plan_running_reset`].
     pub members: usize,
     /// Sorted by topic and partition.
     pub changes: Vec<OffsetChange>,
+    /// The plan fails if one of these topics has been deleted and created again.
+    pub topic_ids: BTreeMap<String, String>,
     /// Empty until [`Admin::warn_of_resets`].
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
+    /// Absent until [`Admin::await_rejoin`], and if the reset has removed no member.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rejoin: Option<Rejoin>,
+    /// The offsets that a shift starts from. The coordinator refuses the plan if the group has others.
+    #[serde(skip)]
+    bases: PartitionOffsets,
+    #[serde(skip)]
+    removes_members: bool,
+    /// What the members of a classic group are, such as `consumer` or `connect`.
+    #[serde(skip)]
+    protocol_type: String,
 }
 
 #[derive(Debug, Clone, Serialize)]
@@ -51,26 +67,18 @@ pub struct OffsetChange {
     pub metadata: Option<String>,
 }
 
-fn by_topic(changes: &[OffsetChange]) -> impl Iterator<Item = &[OffsetChange]> {
-    changes.chunk_by(|a, b| a.topic == b.topic)
-}
-
-pub(crate) fn commit_request(group: &str, changes: &[OffsetChange]) -> OffsetCommitRequest {
-    let partition = |change: &OffsetChange| OffsetCommitRequestPartition {
-        partition_index: change.partition,
-        committed_offset: change.to,
-        committed_metadata: change.metadata.as_deref().map(Into::into),
-        ..Default::default()
-    };
-    let topics = by_topic(changes).map(|changes| OffsetCommitRequestTopic {
-        name: changes[0].topic.as_str().into(),
-        partitions: changes.iter().map(partition).collect(),
-        ..Default::default()
-    });
-    OffsetCommitRequest { group_id: group.into(), topics: topics.collect(), ..Default::default() }
-}
-
 impl ResetPlan {
+    /// Makes the plan depend on what an earlier preview has shown: the ids of the topics, and the offsets that a shift
+    /// started from.
+    pub fn follow_preview(&mut self, topic_ids: &BTreeMap<String, String>, shifted_from: PartitionOffsets) {
+        for (topic, id) in &mut self.topic_ids {
+            if let Some(previewed) = topic_ids.get(topic) {
+                id.clone_from(previewed);
+            }
+        }
+        self.bases.extend(shifted_from);
+    }
+
     fn warn_of_jobs(&mut self) {
         if self.group_type != GroupType::Share {
             return;
@@ -85,16 +93,6 @@ impl ResetPlan {
         if shifts.min().is_some_and(|by| by < 0) {
             self.warnings.push(format!("Group {group} runs its finished jobs from the new offsets on again."));
         }
-    }
-
-    fn share_request(&self) -> AlterShareGroupOffsetsRequest {
-        let partition =
-            |change: &OffsetChange| AlterSharePartition { partition_index: change.partition, start_offset: change.to };
-        let topics = by_topic(&self.changes).map(|changes| AlterShareTopic {
-            topic_name: changes[0].topic.as_str().into(),
-            partitions: changes.iter().map(partition).collect(),
-        });
-        AlterShareGroupOffsetsRequest { group_id: self.group.as_str().into(), topics: topics.collect() }
     }
 }
 
@@ -148,13 +146,19 @@ impl Admin {
             if selection.is_empty() {
                 return Err(AdminError::new(ErrorKind::Invalid, format!("group {group} has no offsets; name a topic")));
             }
+            // Before the offsets, so that those of a newer topic cannot pass with an older id.
+            let described = self.topics(Some(&Vec::from_iter(selection.keys().cloned()))).await?;
+            let mut bases = PartitionOffsets::new();
             let mut changes = Vec::new();
             for Located { topic, partition, start, end, offset } in self.locate(&selection, to, false).await? {
                 let from = committed.get(&(topic.as_str(), partition)).copied().flatten();
                 let given = given.and_then(|offsets| offsets.get(&topic)?.get(&partition).copied());
                 let to = match (given.map_or(to, Position::Offset), from) {
                     (Position::Offset(offset), _) => offset.clamp(start, end),
-                    (Position::Shift(by), Some(from)) => from.saturating_add(by).clamp(start, end),
+                    (Position::Shift(by), Some(from)) => {
+                        bases.entry(topic.clone()).or_default().insert(partition, from);
+                        from.saturating_add(by).clamp(start, end)
+                    }
                     (Position::Shift(_), None) => {
                         let message = format!("group {group} has no offset to shift in partition {topic}-{partition}");
                         return Err(AdminError::new(ErrorKind::Invalid, message));
@@ -167,9 +171,14 @@ impl Admin {
                 group: group.to_owned(),
                 group_type: current.as_ref().map_or(GroupType::Classic, |group| group.listing.group_type),
                 exists: current.is_some(),
-                members: current.map_or(0, |group| group.members.len()),
+                members: current.as_ref().map_or(0, |group| group.members.len()),
                 changes,
+                topic_ids: described.into_iter().map(|topic| (topic.name, topic.id)).collect(),
                 warnings: Vec::new(),
+                rejoin: None,
+                bases,
+                removes_members: false,
+                protocol_type: current.map(|group| group.listing.protocol_type).unwrap_or_default(),
             })
         })
     }
@@ -182,38 +191,5 @@ impl Admin {
             plan.warn_of_jobs();
             plan.warnings.extend(undone);
         }
-    }
-
-    pub fn apply_reset<'a>(&'a self, plan: &'a ResetPlan) -> LocalBoxFuture<'a, Result<()>> {
-        Box::pin(async move {
-            self.changing(|| async {
-                let mut results = Vec::new();
-                let coordinator = self.coordinator(&plan.group).await?;
-                if plan.group_type == GroupType::Share {
-                    let response = self.send(coordinator, &plan.share_request(), 0).await?;
-                    check(response.error_code, response.error_message.as_deref())?;
-                    for topic in response.responses {
-                        for result in topic.partitions {
-                            let message = result.error_message.as_deref();
-                            results.push(check_partition(
-                                &topic.topic_name,
-                                result.partition_index,
-                                result.error_code,
-                                message,
-                            ));
-                        }
-                    }
-                } else {
-                    for topic in self.send(coordinator, &commit_request(&plan.group, &plan.changes), 9).await?.topics {
-                        for result in topic.partitions {
-                            results.push(check_partition(&topic.name, result.partition_index, result.error_code, None));
-                        }
-                    }
-                }
-                check_all(results, "reset", "offset").map_err(on_topic("Read"))
-            })
-            .await
-            .map_err(|error| error.needing_on_group("Read"))
-        })
     }
 }

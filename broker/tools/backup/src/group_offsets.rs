@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use bytestring::ByteString;
 use goatq_admin::groups::GroupType;
-use goatq_admin::reset::{OffsetChange, ResetPlan};
+use goatq_admin::reset::OffsetChange;
 use goatq_admin::{Admin, ErrorKind, Result, Target};
 use goatq_protocol::message::internal::{OffsetCommitKey, OffsetCommitValue, decode_versioned, split_version};
 use goatq_protocol::record::control::end_txn_marker;
@@ -117,15 +117,7 @@ pub(super) async fn restore_group(
     changes: &[OffsetChange],
 ) -> Result<bool> {
     for changes in changes.chunks(OFFSETS_PER_COMMIT) {
-        let plan = ResetPlan {
-            group: group.to_owned(),
-            group_type,
-            exists: false,
-            members: 0,
-            changes: changes.to_vec(),
-            warnings: Vec::new(),
-        };
-        match admin.apply_reset(&plan).await {
+        match admin.write_offsets(group, group_type, changes).await {
             Err(error) if error.kind == ErrorKind::Conflict => return Ok(false),
             result => result.map_err(|error| error.about(format_args!("group {group}")))?,
         }

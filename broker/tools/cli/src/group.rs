@@ -56,7 +56,7 @@ pub enum GroupCommand {
     /// Print committed offsets as the CSV that reset-offsets and kafka-consumer-groups read with --from-file.
     #[command(alias = "export")]
     ExportOffsets(export::Export),
-    /// Move the offsets of a group that has no members.
+    /// Move the offsets of a group. One that has members needs --remove-members.
     #[command(aliases = ["reset", "seek"])]
     ResetOffsets(reset::Reset),
     /// Delete a group's offsets in one topic.

@@ -42,7 +42,7 @@ pub(crate) async fn change(shared: &Shared, topics: &[&str], rng: StdRng) {
     }
 }
 
-async fn raise_level(client: &mut Client, node: i32) -> bool {
+pub(crate) async fn raise_level(client: &mut Client, node: i32) -> bool {
     let update = FeatureUpdateKey {
         feature: FORMAT_FEATURE.into(),
         max_version_level: LATEST_FORMAT_LEVEL,

@@ -57,6 +57,11 @@ fn planned_changes_give_back_the_jobs_that_no_worker_received() {
 }
 
 #[test]
+fn no_earlier_commit_undoes_the_reset_of_a_running_group() {
+    assert_ran(&simulator(&["run", "--scenario", "group-resets", "--seeds", "1"]), "resets removed members");
+}
+
+#[test]
 fn each_script_reaches_its_case_and_passes() {
     simulator(&["run", "--scripted", "--seeds", &SCRIPT_COUNT.to_string()]);
 }

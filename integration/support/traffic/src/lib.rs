@@ -18,7 +18,7 @@ pub mod creator;
 mod deleter;
 pub mod group;
 pub mod history;
-mod member;
+pub mod member;
 pub mod mover;
 pub mod producer;
 pub mod share_consumer;

@@ -20,8 +20,10 @@ use rand::RngExt;
 use super::client::Client;
 use super::group::{Committer, commit, committed, coordinator};
 use super::{LOAD, PARTITIONS, Shared, Task, random_sleep};
+pub use classic::join_request;
 
-const GROUP: &str = "members";
+/// The group of the classic and the KIP-848 members.
+pub const GROUP: &str = "members";
 /// Retries for the final offsets to become visible.
 const FINAL_RETRIES: u32 = 50;
 
@@ -32,7 +34,8 @@ enum Protocol {
     Streams,
 }
 
-pub(super) async fn run(shared: Rc<Shared>, task: Task) {
+/// Runs a member of [`GROUP`].
+pub async fn run(shared: Rc<Shared>, task: Task) {
     run_member(shared, task, GROUP).await;
 }
 

@@ -29,6 +29,8 @@ pub enum GroupTimer {
     Member(ByteString, ByteString),
     /// Rebalance timeout of a consumer or streams group member.
     Rebalance(ByteString, ByteString),
+    /// End of the hold on a member id after a reset.
+    Hold(ByteString, ByteString),
     /// Periodic scan for expired offsets and groups.
     Expiry,
 }
@@ -41,6 +43,7 @@ impl GroupTimer {
             | Self::Rebalance(group, _)
             | Self::Join(group)
             | Self::Sync(group)
+            | Self::Hold(group, _)
             | Self::Store(group) => Some(group),
             Self::Expiry => None,
         }

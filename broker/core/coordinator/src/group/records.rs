@@ -1,12 +1,14 @@
 //! `__consumer_offsets` records in Kafka's formats: group metadata (key version 2) and committed offsets (key versions
-//! 0 and 1). Each of the other group types has a module of its own.
+//! 0 and 1). Each of the other group types has a module of its own, and so have the holds after a reset.
 
 mod codec;
 pub(super) mod consumer;
+mod hold;
 pub(super) mod share;
 pub(super) mod streams;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use bytestring::ByteString;
@@ -83,6 +85,7 @@ pub enum GroupRecord {
     Consumer { group: ByteString, change: consumer::Change },
     Share { group: ByteString, change: share::Change },
     Streams { group: ByteString, change: streams::Change },
+    Hold { group: ByteString, member: ByteString, timeout: Option<Duration> },
 }
 
 impl GroupRecord {
@@ -114,6 +117,7 @@ impl GroupRecord {
             Self::Consumer { group, change } => change.encode(group),
             Self::Streams { group, change } => change.encode(group),
             Self::Share { group, change } => change.encode(group),
+            Self::Hold { group, member, timeout } => hold::encode(group, member, *timeout),
         }
     }
 
@@ -133,6 +137,7 @@ impl GroupRecord {
                 let value = value.map(read_group).transpose()?.map(Arc::new);
                 Ok(Some(Self::Group { group: own(&key.group), value }))
             }
+            hold::KEY => hold::decode(body, value).map(Some),
             FIRST_STREAMS_KEY.. => {
                 Ok(streams::Change::decode(version, body, value)?
                     .map(|(group, change)| Self::Streams { group, change }))

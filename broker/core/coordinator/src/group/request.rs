@@ -2,6 +2,7 @@
 
 pub(super) mod assigned;
 mod heartbeat;
+pub mod reset;
 pub mod share;
 pub mod streams;
 
@@ -23,6 +24,7 @@ use goatq_storage::transaction::TxnWriter;
 use super::state::consumer::{ClassicMetadata, ConsumerState, CurrentAssignment, Subscriber};
 use super::state::partitions::Partitions;
 pub use heartbeat::HeartbeatResult;
+use reset::{Reset, ResetError, ResetRequest};
 use share::{ShareGroupRequest, ShareGroupResult};
 use streams::{StreamsRequest, StreamsResult};
 
@@ -339,6 +341,7 @@ pub enum GroupRequest {
         members: Vec<LeavingMember>,
     },
     Commit(CommitRequest),
+    Reset(ResetRequest),
     Fetch(FetchRequest),
     /// Handles OffsetDelete for the given partitions.
     DeleteOffsets {
@@ -380,6 +383,7 @@ pub enum GroupResponse {
     /// One outcome per member of the request.
     Leave(Result<Vec<Option<GroupError>>, GroupError>),
     Commit(Result<TopicOutcomes, GroupError>),
+    Reset(Result<Reset, ResetError>),
     Fetch(Result<Vec<FetchedTopic>, GroupError>),
     DeleteOffsets(Result<TopicOutcomes, GroupError>),
     /// One outcome per group of the request.

@@ -2,8 +2,8 @@
 //! protocols.
 //!
 //! This file holds the data. `dispatch` receives every event. `classic`, `consumer`, `share` and `streams` find or
-//! create the group for a request, and `migration` converts a group between protocols. `offsets`, `renames`, `expiry`,
-//! `assignments`, `memory` and `describe` serve groups of every type.
+//! create the group for a request, and `migration` converts a group between protocols. `offsets`, `reset`, `renames`,
+//! `expiry`, `assignments`, `memory` and `describe` serve groups of every type.
 
 mod assignments;
 mod classic;
@@ -15,11 +15,13 @@ mod memory;
 mod migration;
 mod offsets;
 mod renames;
+mod reset;
 mod share;
 mod streams;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytestring::ByteString;
 use goatq_metadata::image::{MetadataDelta, MetadataImage, TopicImage};
@@ -34,19 +36,21 @@ use super::rules::GroupRules;
 use super::schedule::Schedule;
 use super::share::ShareGroup;
 use super::streams::{StreamsGroup, VolatileStates};
+use super::table::Table;
 use super::uncommitted::UncommittedOffsets;
 
-/// The state determined solely by the log: the groups of each type, and offsets.
+/// The state determined solely by the log: the groups of each type, offsets and holds.
 pub type Durable = (
     BTreeMap<ByteString, Option<Arc<StoredGroup>>>,
     BTreeMap<ByteString, ConsumerGroup>,
     BTreeMap<ByteString, ShareGroup>,
     BTreeMap<ByteString, StreamsGroup>,
     OffsetStore,
+    Vec<(ByteString, ByteString, Duration)>,
 );
 
-/// The groups of one partition. The offsets, the set of groups and each group's `stored` record are durable. Other
-/// classic group state is volatile and is rebuilt from `stored` on load.
+/// The groups of one partition. The offsets, the holds, the set of groups and each group's `stored` record are
+/// durable. Other classic group state is volatile and is rebuilt from `stored` on load.
 pub struct GroupShard {
     pub(crate) rules: Arc<GroupRules>,
     metrics: Arc<GroupMetrics>,
@@ -57,6 +61,8 @@ pub struct GroupShard {
     pub(super) streams: BTreeMap<ByteString, StreamsGroup>,
     pub(super) streams_volatile: VolatileStates,
     pub(crate) offsets: OffsetStore,
+    /// By group: the member ids whose commits are refused after a reset, and for how long.
+    holds: BTreeMap<ByteString, Table<Duration>>,
     pub(super) uncommitted: UncommittedOffsets,
     /// The newest metadata image attached to any request so far.
     pub(super) metadata: Arc<MetadataImage>,
@@ -86,6 +92,7 @@ impl GroupShard {
             streams: BTreeMap::new(),
             streams_volatile: BTreeMap::new(),
             offsets: OffsetStore::default(),
+            holds: BTreeMap::new(),
             uncommitted: UncommittedOffsets::default(),
             metadata: Arc::default(),
             expiry_cursor: None,
@@ -113,7 +120,8 @@ impl GroupShard {
         let groups = self.groups.iter().map(|(id, group)| (id.clone(), group.stored.clone())).collect();
         let consumers = self.consumers.iter().map(|(id, group)| (id.clone(), group.durable())).collect();
         let shares = self.shares.iter().map(|(id, group)| (id.clone(), group.durable())).collect();
-        (groups, consumers, shares, self.streams.clone(), self.offsets.clone())
+        let holds = self.all_holds().map(|(id, member, timeout)| (id.clone(), member.clone(), timeout)).collect();
+        (groups, consumers, shares, self.streams.clone(), self.offsets.clone(), holds)
     }
 
     /// Like [`Self::durable`], without simple groups whose offsets are deleted. Compaction removes those from the log,

@@ -16,7 +16,7 @@ use crate::configs::Resource;
 use crate::groups::{Group, GroupType};
 use crate::offsets::Position;
 use crate::plan::figure;
-use crate::reset::{ResetPlan, TopicSelection};
+use crate::reset::TopicSelection;
 use crate::topics::NewTopic;
 use crate::{Admin, AdminError, ErrorKind, count, queues};
 
@@ -204,7 +204,7 @@ impl NewQueue {
         let mut plan = admin.plan_reset(&self.queue, &[selection], self.from).await?;
         // A plain share group keeps its progress.
         plan.changes.retain(|change| self.from != Position::Start || change.from.is_none());
-        Ok(admin.apply_reset(&ResetPlan { group_type: GroupType::Share, ..plan }).await?)
+        Ok(admin.write_offsets(&self.queue, GroupType::Share, &plan.changes).await?)
     }
 }
 

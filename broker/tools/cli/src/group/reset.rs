@@ -4,11 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use clap::{ArgGroup, Args};
+use futures_util::future::join_all;
 use goatq_admin::offsets::Position;
-use goatq_admin::reset::{OffsetChange, PartitionOffsets, ResetPlan};
+use goatq_admin::reset::{OffsetChange, PartitionOffsets, Rejoin, RejoinedMember, ResetPlan};
 use goatq_admin::{Admin, AdminError, ErrorKind};
 
 use super::Topics;
@@ -20,6 +22,8 @@ use crate::table::{Table, count, escape, optional};
 
 /// How many of a file's groups an error names.
 const MAX_NAMED_GROUPS: usize = 10;
+/// How long removed members get without `--wait`. With the consumer protocol, they need three heartbeats of 5 seconds.
+const REJOIN_WAIT: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("source").required(true)))]
@@ -42,6 +46,9 @@ pub struct Reset {
     all_groups: bool,
     #[command(flatten)]
     topics: Topics,
+    /// Reset a running group: remove its members in the same step, and wait for them to rejoin [default --wait: 30s]
+    #[arg(long)]
+    remove_members: bool,
     /// Print the new offsets without applying them.
     #[arg(long)]
     dry_run: bool,
@@ -58,14 +65,22 @@ impl Reset {
             let rows: Vec<_> = plans.iter().flat_map(Row::planned_by).collect();
             return args.finish(&rows, || offsets_file::format(&rows, self.all_groups));
         }
+        if self.remove_members {
+            for plan in &mut plans {
+                admin.plan_running_reset(plan).await?;
+            }
+        }
         admin.warn_of_resets(&mut plans).await;
         plans.iter().flat_map(|plan| &plan.warnings).for_each(|warning| warn(warning));
-        for ResetPlan { group, members, .. } in plans.iter().filter(|plan| plan.members > 0) {
-            let obstacle = format!("group {group} has {}; stop its consumers first", count(members, "active member"));
+        for plan in plans.iter().filter(|plan| plan.members > 0 && !self.remove_members) {
+            let members = count(plan.members, "active member");
+            let flag = if plan.protocol_obstacle().is_none() { ", or pass --remove-members" } else { "" };
+            let obstacle = format!("group {} has {members}; stop its consumers first{flag}", plan.group);
             ensure!(self.dry_run, obstacle);
             warn(&obstacle);
         }
-        let text = if self.dry_run { self.table(&plans).to_string() } else { self.apply(admin, args, &plans).await? };
+        let text =
+            if self.dry_run { self.table(&plans).to_string() } else { self.apply(admin, args, &mut plans).await? };
         match plans.as_slice() {
             [plan] if !self.all_groups => args.finish(plan, || text),
             _ => args.finish(&plans, || text),
@@ -147,27 +162,68 @@ impl Reset {
         table
     }
 
-    /// Asks and commits. Returns the closing sentence.
-    async fn apply(&self, admin: &Admin, args: &ClientArgs, plans: &[ResetPlan]) -> anyhow::Result<String> {
+    /// Asks, commits and waits for removed members. Returns the closing text.
+    async fn apply(&self, admin: &Admin, args: &ClientArgs, plans: &mut [ResetPlan]) -> anyhow::Result<String> {
         args.note(self.table(plans));
         let offsets = count(plans.iter().map(|plan| plan.changes.len()).sum::<usize>(), "offset");
         let groups = match plans {
             [plan] => format!("group {}", plan.group),
             _ => count(plans.len(), "group"),
         };
+        let members: usize = plans.iter().map(|plan| plan.members).sum();
         args.confirm(match plans {
             [ResetPlan { group, exists: false, .. }] => {
                 format!("Group {group} does not exist. Create it as a consumer group with {offsets}?")
             }
+            _ if members > 0 => format!("Remove {} and reset {offsets} of {groups}?", count(members, "member")),
             _ => format!("Reset {offsets} of {groups}?"),
         })?;
+        let mut removed = Vec::new();
         for (done, plan) in plans.iter().enumerate() {
-            admin.apply_reset(plan).await.with_context(|| match done {
+            removed.push(admin.apply_reset(plan).await.with_context(|| match done {
                 0 => format!("group {}", plan.group),
                 _ => format!("reset the first {done} of {groups}, and stopped at group {}", plan.group),
-            })?;
+            })?);
         }
-        Ok(escape(&format!("Reset {offsets} of {groups}.")))
+        let done = escape(&format!("Reset {offsets} of {groups}."));
+        let members: usize = removed.iter().map(Vec::len).sum();
+        if members == 0 {
+            return Ok(done);
+        }
+        args.note(format_args!("{done} Waiting for {} to rejoin.", count(members, "removed member")));
+        let wait = args.wait.unwrap_or(REJOIN_WAIT);
+        join_all(plans.iter_mut().zip(&removed).map(|(plan, removed)| admin.await_rejoin(plan, removed, wait))).await;
+        let mut reports = Vec::new();
+        for plan in plans {
+            let Some(rejoin) = &plan.rejoin else { continue };
+            rejoin.warning.iter().for_each(|warning| warn(&format!("group {}: {warning}", plan.group)));
+            reports.push(rejoin_report(&plan.group, rejoin));
+        }
+        Ok(reports.join("\n"))
+    }
+}
+
+/// Shows who has rejoined, and the committed offset in each of its partitions.
+fn rejoin_report(group: &str, rejoin: &Rejoin) -> String {
+    let mut table = Table::new(&["CLIENT", "HOST", "INSTANCE", "TOPIC", "PARTITION", "OFFSET"]);
+    for RejoinedMember { member, offsets } in rejoin.members.iter().flatten() {
+        let instance = optional(member.instance_id.as_ref());
+        for (topic, partitions) in &member.assignment {
+            for partition in partitions {
+                let offset = optional(offsets.get(topic).and_then(|offsets| offsets.get(partition)));
+                table.row(&[&member.client_id, &member.host, &instance, topic, partition, &offset]);
+            }
+        }
+        if member.assignment.values().all(Vec::is_empty) {
+            table.row(&[&member.client_id, &member.host, &instance, &"-", &"-", &"-"]);
+        }
+    }
+    let removed = count(rejoin.removed, "member");
+    let back = rejoin.removed - rejoin.missing.len();
+    match &rejoin.members {
+        None => escape(&format!("Removed {removed} from group {group}.")),
+        Some(members) if members.is_empty() => escape(&format!("0 of {removed} rejoined group {group}.")),
+        Some(_) => format!("{table}\n{}", escape(&format!("{back} of {removed} rejoined group {group}."))),
     }
 }
 

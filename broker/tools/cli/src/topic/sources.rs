@@ -296,7 +296,7 @@ impl<'a> Sources<'a> {
                 has_advanced |= change.from.replace(change.to) != Some(change.to);
             }
             if has_advanced {
-                self.admin.apply_reset(plan).await?;
+                self.admin.write_offsets(&plan.group, plan.group_type, &plan.changes).await?;
             }
         }
         // A member that was removed would overwrite the offsets of its successor.

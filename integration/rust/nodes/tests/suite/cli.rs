@@ -22,6 +22,7 @@ mod recovery;
 mod registry;
 mod released;
 mod renames;
+mod resets;
 mod roles;
 mod safeguards;
 mod schemas;

@@ -24,6 +24,20 @@ const LEAVE_GROUP: i16 = 4;
 /// The session and rebalance timeout in milliseconds.
 const SESSION_MS: i32 = 1_000;
 
+/// Builds the JoinGroup request of a new member.
+pub fn join_request() -> JoinGroupRequest {
+    let subscription = ConsumerProtocolSubscription { topics: vec![LOAD.into()], ..Default::default() };
+    let metadata = encode_versioned(&subscription, 0).unwrap_or_default();
+    JoinGroupRequest {
+        group_id: GROUP.into(),
+        session_timeout_ms: SESSION_MS,
+        rebalance_timeout_ms: SESSION_MS,
+        protocol_type: TYPE.into(),
+        protocols: vec![JoinGroupRequestProtocol { name: PROTOCOL.into(), metadata }],
+        ..JoinGroupRequest::default()
+    }
+}
+
 impl Member {
     /// Runs JoinGroup and SyncGroup, and returns the assignment on success.
     pub(super) async fn join_and_sync(&mut self, shared: &Shared, client: &mut Client) -> Option<Vec<i32>> {
@@ -50,18 +64,7 @@ impl Member {
     }
 
     async fn join(&self, client: &mut Client) -> Option<JoinGroupResponse> {
-        let subscription =
-            ConsumerProtocolSubscription { topics: vec![LOAD.into()], ..ConsumerProtocolSubscription::default() };
-        let metadata = encode_versioned(&subscription, 0).ok()?;
-        let request = JoinGroupRequest {
-            group_id: GROUP.into(),
-            session_timeout_ms: SESSION_MS,
-            rebalance_timeout_ms: SESSION_MS,
-            member_id: self.id.clone(),
-            protocol_type: TYPE.into(),
-            protocols: vec![JoinGroupRequestProtocol { name: PROTOCOL.into(), metadata }],
-            ..JoinGroupRequest::default()
-        };
+        let request = JoinGroupRequest { member_id: self.id.clone(), ..join_request() };
         client.request(self.node, &request, JOIN_GROUP).await.ok()
     }
 

@@ -1,9 +1,13 @@
-//! LeaveGroup, sent by members themselves or by an administrator removing static members by instance id.
+//! LeaveGroup, sent by members themselves or by an administrator removing static members by instance id. Also
+//! the removal of all members by a reset.
 
 use super::group::Group;
 use crate::group::context::EventContext;
 use crate::group::error::GroupError;
 use crate::group::request::LeavingMember;
+use crate::group::request::reset::FormerMember;
+use crate::group::state::classic::{GroupState, Member};
+use crate::group::state::millis;
 
 impl Group {
     /// Handles LeaveGroup, returning one result per member.
@@ -17,6 +21,33 @@ impl Group {
             self.after_removal(cx, "members left");
         }
         outcomes
+    }
+
+    /// Removes every member, and writes the record of the empty group.
+    pub(in crate::group) fn remove_for_reset(&mut self, cx: &mut EventContext<'_>) -> Vec<FormerMember> {
+        if self.state == GroupState::Empty {
+            return Vec::new();
+        }
+        let former = |member: &Member| FormerMember {
+            instance: member.instance.clone(),
+            client_id: member.client_id.clone(),
+            client_host: member.client_host.clone(),
+            session_timeout: millis(member.session_timeout_ms),
+            lasting_id: None,
+        };
+        let removed = self.members().map(former).collect();
+        let mut ids = self.member_ids();
+        ids.extend(self.pending_joins.keys().cloned());
+        for id in &ids {
+            self.drop_member(cx, id);
+        }
+        if self.state == GroupState::PreparingRebalance {
+            self.complete_join(cx);
+        } else {
+            self.prepare_rebalance(cx, "a reset of the offsets removed all members");
+        }
+        debug_assert_eq!(self.state, GroupState::Empty, "a reset leaves no member");
+        removed
     }
 
     fn leave_one(&mut self, cx: &mut EventContext<'_>, leaving: &LeavingMember) -> Result<(), GroupError> {

@@ -1,4 +1,4 @@
-//! Removes consumer group members that leave or time out.
+//! Removes consumer group members that leave or time out, and all members for a reset.
 
 use std::time::Duration;
 
@@ -8,6 +8,7 @@ use super::{ConsumerGroup, member_tombstones};
 use crate::group::context::{EventContext, GroupTimer};
 use crate::group::error::GroupError;
 use crate::group::records::consumer::Change;
+use crate::group::request::reset::FormerMember;
 use crate::group::request::{ConsumerLeave, HeartbeatResult, LeavingMember};
 use crate::group::state::consumer::{CurrentAssignment, STATIC_LEAVE_EPOCH};
 use crate::group::state::millis;
@@ -81,6 +82,30 @@ impl ConsumerGroup {
             })
         };
         members.iter().map(remove).collect()
+    }
+
+    /// Removes every member. Their timers stay, in case the write fails.
+    pub(in crate::group) fn remove_for_reset(
+        &self,
+        cx: &mut EventContext<'_>,
+        id: &ByteString,
+        session_timeout: Duration,
+    ) -> Vec<FormerMember> {
+        if self.is_empty() {
+            return Vec::new();
+        }
+        tracing::info!(group = %id, members = self.member_count(), "a reset of the offsets removed all members");
+        cx.counts.rebalances += 1;
+        let epoch = Change::Epoch(Some((self.epoch.saturating_add(1), self.topics_hash)));
+        cx.write_consumer_changes(id, self.members.keys().flat_map(member_tombstones).chain([epoch]).collect());
+        let removed = self.members().map(|(member_id, member)| FormerMember {
+            instance: member.instance.clone(),
+            client_id: member.client_id.clone(),
+            client_host: member.client_host.clone(),
+            session_timeout: member.classic.as_ref().map_or(session_timeout, |it| millis(it.session_timeout_ms)),
+            lasting_id: member.classic.is_none().then(|| (member_id.clone(), millis(member.rebalance_timeout_ms))),
+        });
+        removed.collect()
     }
 
     pub(super) fn check_identity(&self, member: &ByteString, instance: Option<&ByteString>) -> Result<(), GroupError> {

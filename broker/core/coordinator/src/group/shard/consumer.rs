@@ -24,7 +24,10 @@ impl GroupShard {
         self.update_metadata(&request.image);
         match self.process_heartbeat(cx, request) {
             Ok(result) => cx.reply_committed(call, GroupResponse::ConsumerHeartbeat(Ok(result))),
-            Err(error) => cx.reply(call, GroupResponse::ConsumerHeartbeat(Err(error))),
+            Err(error) => {
+                let error = if request.epoch == 0 { error } else { self.for_former_member(&request.group, error) };
+                cx.reply(call, GroupResponse::ConsumerHeartbeat(Err(error)));
+            }
         }
     }
 

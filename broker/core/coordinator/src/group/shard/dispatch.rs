@@ -50,10 +50,20 @@ impl GroupShard {
             GroupRequest::Streams(request) => self.on_streams_request(cx, call, request),
             GroupRequest::Leave { group, members } => self.leave(cx, call, &group, &members),
             GroupRequest::Commit(request) => self.commit(cx, call, &request),
+            GroupRequest::Reset(request) => {
+                let result = self.reset(cx, &request);
+                cx.reply_committed(call, GroupResponse::Reset(result));
+            }
             GroupRequest::Fetch(request) => {
-                let topics = GroupResponse::Fetch(self.fetch(&request));
+                let topics = self.fetch(&request);
+                let ends_hold = topics.is_ok() && self.end_hold_of_fetcher(cx, &request);
+                let topics = GroupResponse::Fetch(topics);
                 // A stable fetch reads the latest writes, so its response waits until they are committed.
-                if request.require_stable { cx.reply_committed(call, topics) } else { cx.reply(call, topics) }
+                if request.require_stable || ends_hold {
+                    cx.reply_committed(call, topics)
+                } else {
+                    cx.reply(call, topics)
+                }
             }
             GroupRequest::DeleteOffsets { group, topics } => self.delete_offsets(cx, call, &group, &topics),
             GroupRequest::DeleteGroups(groups) => self.delete_groups(cx, call, &groups),
@@ -99,6 +109,7 @@ impl StateMachine for GroupShard {
     fn on_timer(&mut self, timer: GroupTimer, now: Now) -> Effects<Self> {
         self.run_event(now, timer.group().cloned(), |shard, cx| match timer {
             GroupTimer::Expiry => shard.expire(cx),
+            GroupTimer::Hold(group, member) => shard.on_hold_timer(cx, &group, &member),
             GroupTimer::Session(group, member) => {
                 if let Some(group) = shard.groups.get_mut(&group) {
                     group.on_session_timer(cx, &member);
@@ -179,6 +190,7 @@ impl StateMachine for GroupShard {
             shard.consumers.iter().for_each(|(id, group)| group.start_member_timers(cx, id));
             shard.shares.iter().for_each(|(id, group)| group.start_member_timers(cx, id));
             shard.streams.iter().for_each(|(id, group)| group.start_member_timers(cx, id));
+            shard.start_hold_timers(cx);
             shard.charge_loaded_groups();
             cx.set_timer(GroupTimer::Expiry, cx.rules.expiry_interval);
         })
@@ -210,6 +222,7 @@ impl StateMachine for GroupShard {
             GroupRecord::Consumer { group, change } => self.replay_consumer(&group, change, position.timestamp_ms),
             GroupRecord::Share { group, change } => self.replay_share(&group, change),
             GroupRecord::Streams { group, change } => self.replay_streams(&group, change, position.timestamp_ms),
+            GroupRecord::Hold { group, member, timeout } => self.replay_hold(&group, member, timeout),
         }
     }
 

@@ -16,6 +16,7 @@ use super::GroupShard;
 use crate::footprint::{Footprint, tree_entry};
 use crate::group::consumer::ConsumerGroup;
 use crate::group::context::EventContext;
+use crate::group::request::reset::ResetRequest;
 use crate::group::request::share::ShareGroupRequest;
 use crate::group::request::streams::StreamsRequest;
 use crate::group::request::{GroupRequest, JoinRequest};
@@ -55,7 +56,10 @@ impl GroupShard {
         let is_within_limit = self.pool.used().saturating_add(bytes) <= self.pool.limit();
         let is_resuming = self.offsets.bytes(id) > 0 && size <= self.offsets.bytes(id) + RESUMING_BYTES;
         // No assignment bounds what a client commits from outside the group.
-        let is_unbounded = matches!(request, GroupRequest::Commit(commit) if commit.generation < 0);
+        let is_unbounded = matches!(
+            request,
+            GroupRequest::Commit(commit) | GroupRequest::Reset(ResetRequest { commit, .. }) if commit.generation < 0
+        );
         let is_admitted_work = match growth {
             _ if is_unbounded && self.pool.held_by(holder) > self.pool.limit() / 2 => false,
             _ if is_resuming && self.pool.used() / 2 < self.pool.limit() => true,
@@ -71,6 +75,7 @@ impl GroupShard {
             GroupRequest::Join(request) => self.join_growth(request),
             GroupRequest::Sync(request) => self.groups.get(id)?.sync_growth(request),
             GroupRequest::Commit(request) => Growth::Existing(self.offsets.growth(request)),
+            GroupRequest::Reset(request) => Growth::Existing(self.offsets.growth(&request.commit)),
             GroupRequest::ConsumerHeartbeat(request) => {
                 self.consumers.get(id).unwrap_or(&ConsumerGroup::default()).heartbeat_growth(request)
             }
@@ -106,6 +111,8 @@ impl GroupShard {
             self.shares.get(id).map(|group| (group.footprint(), group.member_count())),
             self.streams.get(id).map(|group| (group.footprint(), group.member_count())),
             self.streams_volatile.get(id).map(|volatile| (volatile.footprint(), 0)),
+            // Each hold's timer has a copy of both ids.
+            self.holds.get(id).map(|holds| (2 * holds.footprint() + holds.len() * id.footprint(), 0)),
         ];
         let members: usize = parts.iter().flatten().map(|(_, members)| members).sum();
         let offsets = self.offsets.bytes(id);
@@ -165,6 +172,7 @@ pub(super) fn group_of(request: &GroupRequest) -> Option<&ByteString> {
         GroupRequest::Join(request) => Some(&request.group),
         GroupRequest::Sync(request) => Some(&request.group),
         GroupRequest::Commit(request) => Some(&request.group),
+        GroupRequest::Reset(request) => Some(&request.commit.group),
         GroupRequest::ConsumerHeartbeat(request) => Some(&request.group),
         GroupRequest::Leave { group, .. } | GroupRequest::Share(ShareGroupRequest::ResetOffsets(group)) => Some(group),
         GroupRequest::Share(ShareGroupRequest::Heartbeat(request)) => Some(&request.group),

@@ -23,7 +23,8 @@ type IsUsed<'a> = Box<dyn Fn(&str) -> bool + 'a>;
 
 impl GroupShard {
     pub(super) fn commit(&mut self, cx: &mut EventContext<'_>, call: CallId, request: &CommitRequest) {
-        let outcomes = self.check_commit(request).map(|()| self.write_offsets(cx, request));
+        let allowed = self.check_commit(request).map_err(|error| self.for_former_member(&request.group, error));
+        let outcomes = allowed.map(|()| self.write_offsets(cx, request));
         if outcomes.is_ok()
             && let Some(group) = self.groups.get(&request.group)
             && matches!(group.state, GroupState::Stable | GroupState::PreparingRebalance)
@@ -35,6 +36,9 @@ impl GroupShard {
     }
 
     fn check_commit(&self, request: &CommitRequest) -> Result<(), GroupError> {
+        if self.is_commit_held(request) {
+            return Err(GroupError::UnknownMember);
+        }
         if let Some(group) = self.consumers.get(&request.group) {
             return group.check_commit(request, &self.metadata);
         }
@@ -52,7 +56,7 @@ impl GroupShard {
         }
     }
 
-    fn write_offsets(&self, cx: &mut EventContext<'_>, request: &CommitRequest) -> TopicOutcomes {
+    pub(super) fn write_offsets(&self, cx: &mut EventContext<'_>, request: &CommitRequest) -> TopicOutcomes {
         let group = own(&request.group);
         let retention = request.retention_ms.map(|ms| cx.now.wall_ms.saturating_add(ms));
         let outcomes = request.topics.iter().map(|topic| {

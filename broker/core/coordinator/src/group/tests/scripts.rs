@@ -16,6 +16,7 @@ use goatq_runtime::resources::Holder;
 use goatq_runtime::script_args::Args;
 use goatq_storage::transaction::{ProducerEpoch, TxnEnd, TxnWriter};
 
+use super::super::request::reset::ResetRequest;
 use super::super::request::{
     CommitRequest, ConsumerHeartbeat, ConsumerLeave, FetchRequest, GroupRequest, GroupResponse, HeartbeatRequest,
     JoinRequest, LeavingMember, ListFilter, OffsetToCommit, SyncRequest, TopicFilter, TopicToCommit,
@@ -196,7 +197,8 @@ impl Script {
             "leave" => {
                 GroupRequest::Leave { group, members: args.texts("members").iter().map(|item| leaving(item)).collect() }
             }
-            "commit" => commit(group, args),
+            "commit" => GroupRequest::Commit(commit(group, args)),
+            "reset" => GroupRequest::Reset(reset(group, args)),
             "fetch" => {
                 let id = topic_id(args.or("topic-id", 0));
                 let topics = args.topics("topics").into_iter().map(|(topic, partitions)| (topic, id, partitions));
@@ -329,7 +331,17 @@ fn leaving(item: &str) -> LeavingMember {
     LeavingMember { member: member.into(), instance, reason: None }
 }
 
-fn commit(group: ByteString, args: &Args) -> GroupRequest {
+fn reset(group: ByteString, args: &Args) -> ResetRequest {
+    let base = |(topic, partition, offset): (_, _, String)| ((topic, partition), offset.parse().expect("an offset"));
+    ResetRequest {
+        commit: commit(group, args),
+        bases: args.partitions("bases").into_iter().map(base).collect(),
+        removes_members: args.has("remove-members"),
+        consumer_session_timeout: super::TIMEOUTS.session_timeout,
+    }
+}
+
+fn commit(group: ByteString, args: &Args) -> CommitRequest {
     let topic_id = topic_id(args.or("topic-id", 0));
     let topics = args.partitions("offsets").into_iter().map(|(topic, partition, rest)| {
         let (offset, metadata) = rest.split_once(':').map_or((rest.as_str(), None), |(offset, m)| (offset, Some(m)));
@@ -344,7 +356,7 @@ fn commit(group: ByteString, args: &Args) -> GroupRequest {
     let producer = args
         .get("producer")
         .map(|id| TxnWriter { producer: ProducerEpoch { id, epoch: args.or("epoch", 0) }, admission: None });
-    GroupRequest::Commit(CommitRequest {
+    CommitRequest {
         transaction: producer,
         topics: topics.collect(),
         group,
@@ -353,5 +365,5 @@ fn commit(group: ByteString, args: &Args) -> GroupRequest {
         generation: args.or("generation", -1),
         retention_ms: args.get("retention"),
         supports_group_not_found: args.or("version", 9) >= 9,
-    })
+    }
 }

@@ -164,6 +164,11 @@ pub(super) fn format_response(reply: Result<GroupResponse, CallError>) -> String
             let groups = groups.iter().map(|entry| format!("{}({},{})", entry.group, entry.protocol_type, entry.state));
             groups.collect::<Vec<_>>().join(" ")
         }
+        GroupResponse::Reset(Ok(reset)) => {
+            let old = reset.old_offsets.iter().map(|((topic, index), offset)| format!("{topic}/{index}={offset}"));
+            format!("replaced [{}], removed {}", old.collect::<Vec<_>>().join(" "), reset.removed.len())
+        }
+        GroupResponse::Reset(Err(error)) => format!("{error:?}"),
         GroupResponse::Streams(reply) => format!("{reply:?}"),
         GroupResponse::Share(reply) => sharing::format_response(reply),
         GroupResponse::MemoryExhausted => "MemoryExhausted".to_owned(),
@@ -250,6 +255,10 @@ fn record(record: &GroupRecord) -> String {
             )
         }
         GroupRecord::Consumer { group, change } => format!("record: group {group} {}", self::change(change)),
+        GroupRecord::Hold { group, member, timeout: Some(timeout) } => {
+            format!("record: hold {group} [{member}] for {timeout:?}")
+        }
+        GroupRecord::Hold { group, member, timeout: None } => format!("record: hold {group} [{member}] ends"),
         GroupRecord::Streams { group, change } => format!("record: group {group} {change:?}"),
         GroupRecord::Share { group, change } => format!("record: group {group} {}", sharing::change(change)),
         GroupRecord::Offset { group, topic, partition, value: None } => {

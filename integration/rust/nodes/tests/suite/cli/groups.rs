@@ -20,6 +20,9 @@ fn check_group(cli: &Cli, group_type: &str, leave: impl FnOnce()) {
     let group = cli.json("group describe g");
     assert_eq!((&group["type"], &group["members"][0]["assignment"]), (&json!(group_type), &json!({ "t": [0] })));
     cli.fails("group reset-offsets g --to start -y", 1, "1 active member");
+    if matches!(group_type, "share" | "streams") {
+        cli.fails("group reset-offsets g --to start --remove-members -y", 1, "group, whose members");
+    }
     cli.fails("group delete g -y", 1, "active members");
     let from_file = "group reset-offsets g --from-file - -y";
     assert!(String::from_utf8_lossy(&cli.output(from_file, b"t,0,2").stderr).contains("1 active member"));

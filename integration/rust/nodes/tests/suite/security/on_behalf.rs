@@ -276,6 +276,7 @@ const PATHS: &[Path] = &[
 const NO_RECORDS: &str = "
     Access
     DescribeActivity DescribeTiering ListSharePartitions QueueState SchemaLeader SchemaRegistry Scrub TieredStore
+    ResetGroup
     Guardrails
 
     cleanup.policy compression.gzip.level compression.lz4.level compression.type compression.zstd.level
