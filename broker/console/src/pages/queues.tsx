@@ -53,7 +53,13 @@ export function Queues() {
                   value: ({ name }) => name,
                   cell: ({ name, paused }) => (
                     <>
-                      <GroupLink name={name} page="queue" /> {paused && <Badge tone="warn">Paused</Badge>}
+                      <GroupLink name={name} page="queue" />
+                      {paused && (
+                        <>
+                          {" "}
+                          <Badge tone="warn">Paused</Badge>
+                        </>
+                      )}
                     </>
                   ),
                 },
