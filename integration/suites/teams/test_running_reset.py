@@ -35,7 +35,8 @@ def test_running_consumers_skip_a_record(
         if ada.goatq("group", "describe", name).returncode != 0:
             return False
         group = ada.result("group", "describe", name)
-        return group["state"] == "Stable" and [len(it["assignment"].get(name, [])) for it in group["members"]] == [1] * 3
+        shares = [len(it["assignment"].get(name, [])) for it in group["members"]]
+        return group["state"] == "Stable" and shares == [1, 1, 1]
 
     def offsets() -> list[int]:
         return [it["committed"] for it in ada.result("group", "describe", name)["offsets"]]

@@ -16,6 +16,7 @@ use goatq_protocol::{ErrorCode, Uuid};
 use super::RequestContext;
 use super::common::distinct::{distinct, few_repeats};
 use super::common::group_error::{code, error_code};
+use super::common::group_membership::client_host;
 use super::common::join::join_bounded;
 use super::common::submit::catch_up;
 
@@ -96,7 +97,8 @@ async fn fetch(
     let all = topics.is_none();
     let member = requested.member_id.unwrap_or_default();
     let member = (!member.is_empty() || requested.member_epoch >= 0).then_some((member, requested.member_epoch));
-    let request = FetchRequest { group: requested.group_id.clone(), topics, require_stable, member };
+    let client = Some((cx.client_id.clone().unwrap_or_default(), client_host(cx)));
+    let request = FetchRequest { group: requested.group_id.clone(), topics, require_stable, member, client };
     match cx.node.groups.fetch(request).await {
         Ok(fetched) => {
             // When responding by id, offsets of deleted topics are omitted because they no longer have one.

@@ -187,7 +187,8 @@ impl Mirrors {
                 continue;
             };
             let topics = Some(vec![(topic.name.clone(), topic_id, ends.keys().copied().collect())]);
-            let request = FetchRequest { group: group.clone(), topics, require_stable: false, member: None };
+            let request =
+                FetchRequest { group: group.clone(), topics, require_stable: false, member: None, client: None };
             let local = self.groups.fetch(request).await.map_err(MirrorError::unavailable)?;
             let local: BTreeMap<_, _> =
                 local.into_iter().flat_map(|topic| topic.offsets).map(|offset| (offset.partition, offset)).collect();

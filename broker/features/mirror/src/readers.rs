@@ -54,7 +54,13 @@ impl Mirrors {
             let mut readers = Readers { shards: self.group_shards(), ..Readers::default() };
             let groups = self.groups.list(ListFilter::default()).await.map_err(MirrorError::unavailable)?;
             for group in groups.into_iter().filter(|group| group.kind != "share").map(|listed| listed.group) {
-                let request = FetchRequest { group: group.clone(), topics: None, require_stable: false, member: None };
+                let request = FetchRequest {
+                    group: group.clone(),
+                    topics: None,
+                    require_stable: false,
+                    member: None,
+                    client: None,
+                };
                 let fetched = self.groups.fetch(request).await.map_err(MirrorError::unavailable)?;
                 for topic in fetched.into_iter().filter(|topic| topics.contains(&topic.topic)) {
                     let offsets = topic.offsets.iter().map(|committed| {

@@ -163,6 +163,10 @@ impl ConsumerGroup {
         self.members.is_empty()
     }
 
+    pub(super) fn member(&self, id: &str) -> Option<&Arc<Subscriber>> {
+        self.members.get(id)
+    }
+
     pub(super) fn member_count(&self) -> usize {
         self.members.len()
     }

@@ -179,6 +179,8 @@ pub struct FetchRequest {
     pub require_stable: bool,
     /// The requester's member id and epoch, if provided.
     pub member: Option<(ByteString, i32)>,
+    /// The client id and host, unless the broker itself asks.
+    pub client: Option<(ByteString, ByteString)>,
 }
 
 /// A committed offset. `offset` is -1 if there is none or on error.

@@ -116,7 +116,8 @@ impl Mirrors {
 
     /// Lowers the offsets of a group that the source does not have, so that it skips none of the source's records.
     async fn rewind_group(&self, group: &ByteString, ends: &EndOffsets) -> Result<(), GroupError> {
-        let request = FetchRequest { group: group.clone(), topics: None, require_stable: false, member: None };
+        let request =
+            FetchRequest { group: group.clone(), topics: None, require_stable: false, member: None, client: None };
         for fetched in self.groups.fetch(request).await? {
             let lowered = fetched.offsets.into_iter().filter_map(|own| {
                 let offset = *ends.get(&fetched.topic)?.get(&own.partition).filter(|end| **end < own.offset)?;

@@ -24,6 +24,7 @@ use crate::group::records::GroupRecord;
 use crate::group::request::reset::{FormerMember, PartitionOffsets, Reset, ResetError, ResetRequest};
 use crate::group::request::{CommitRequest, FetchRequest};
 use crate::group::state::classic::GroupState;
+use crate::group::state::consumer::Subscriber;
 use crate::own::own;
 
 const NO_MEMBER: &str = "";
@@ -107,13 +108,21 @@ impl GroupShard {
 
     /// Ends the hold of a member that has rejoined and fetched offsets. Returns whether it had one.
     pub(super) fn end_hold_of_fetcher(&self, cx: &mut EventContext<'_>, request: &FetchRequest) -> bool {
-        let Some((member, _)) = &request.member else { return false };
-        // Only a consumer group has checked that the member is current.
-        if !self.consumers.contains_key(&request.group) || self.hold(&request.group, member).is_none() {
-            return false;
+        let Some((id, holds)) = self.holds.get_key_value(&request.group) else { return false };
+        let Some(group) = self.consumers.get(id) else { return false };
+        let fetchers: Vec<&ByteString> = match (&request.member, &request.client) {
+            (Some((member, _)), _) => holds.contains_key(member).then_some(member).into_iter().collect(),
+            // librdkafka sends no member id. Tools ask for all topics.
+            (None, Some((client_id, host))) if request.topics.is_some() => {
+                let is_client = |it: &Subscriber| it.client_id == *client_id && it.client_host == *host;
+                holds.keys().filter(|member| group.member(member).is_some_and(|it| is_client(it))).collect()
+            }
+            (None, _) => Vec::new(),
+        };
+        for member in &fetchers {
+            end_hold(cx, id, &own(member));
         }
-        end_hold(cx, &own(&request.group), &own(member));
-        true
+        !fetchers.is_empty()
     }
 
     pub(super) fn on_hold_timer(&self, cx: &mut EventContext<'_>, id: &ByteString, member: &ByteString) {

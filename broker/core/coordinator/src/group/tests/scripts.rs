@@ -204,7 +204,8 @@ impl Script {
                 let topics = args.topics("topics").into_iter().map(|(topic, partitions)| (topic, id, partitions));
                 let topics = Some(topics.collect::<Vec<_>>()).filter(|topics| !topics.is_empty());
                 let member = args.text("id").map(|id| (id, args.or("epoch", 1)));
-                GroupRequest::Fetch(FetchRequest { group, topics, require_stable: args.has("stable"), member })
+                let client = args.text("client").map(|id| (id, "/host".into()));
+                GroupRequest::Fetch(FetchRequest { group, topics, require_stable: args.has("stable"), member, client })
             }
             "delete-offsets" => GroupRequest::DeleteOffsets { group, topics: args.topics("topics") },
             "delete-groups" => GroupRequest::DeleteGroups(args.texts("groups").into_iter().map(Into::into).collect()),

@@ -41,6 +41,8 @@ fn a_running_consumer_rejoins_and_continues_from_the_new_offset() {
         let text = reset.ends_with(0).split_whitespace().collect::<Vec<_>>().join(" ");
         assert!(text.contains("also in partitions that this reset does not name"), "{text}");
         assert!(text.ends_with("billing 127.0.0.1 - skip 0 2 1 of 1 member rejoined group g."), "{text}");
+        consumer.commit_consumer_state(CommitMode::Sync).unwrap();
+        assert_eq!(cli.ok("group export-offsets g"), "skip,0,3\n");
         // It no longer polls, so it cannot give up its partition.
         let (_, warnings) = cli.both("group reset-offsets g --to 0 --remove-members --wait 0 -y");
         assert!(warnings.contains("Not back yet: billing@127.0.0.1"), "{warnings}");
