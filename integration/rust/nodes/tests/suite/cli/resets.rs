@@ -1,14 +1,32 @@
 //! `goatq group reset-offsets` with running members, with missing rights and below format level 6.
 
+use bytestring::ByteString;
 use goatq_integration::cluster::send_request;
-use goatq_protocol::{ErrorCode, Uuid};
-use goatq_rpc::reset_group::{ResetGroupRequest, ResetPartition, ResetTopic, VERSION};
-use rdkafka::Message;
+use goatq_protocol::wire::Message;
+use rdkafka::Message as _;
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 
 use super::security::Secured;
 use super::*;
 use crate::data_safety::upgrade::start_on_fixture;
+
+#[derive(Debug, Clone, PartialEq, Message)]
+#[message(key = Envelope, versions = "10054", flexible = "10054+")]
+struct ResetGroupRequest {
+    group: ByteString,
+    removes_members: bool,
+    /// Always empty, so its element type does not matter.
+    topics: Vec<i32>,
+}
+
+#[derive(Debug, Clone, PartialEq, Message)]
+#[message(key = Envelope, versions = "10054", flexible = "10054+")]
+struct ResetGroupResponse {
+    error_code: i16,
+    error_message: Option<ByteString>,
+    error_topic: Option<ByteString>,
+    removed: Vec<i32>,
+}
 
 /// Returns a member of group `g` that has read the three records of a new topic `skip`, and committed the first.
 fn stuck_consumer(node: &Node, cli: &Cli, protocol: &str) -> BaseConsumer {
@@ -85,11 +103,9 @@ fn below_level_6_only_an_idle_group_is_reset() {
     cli.ok("topic create skip --partitions 1");
     let consumer = stuck_consumer(&node, &cli, "consumer");
     cli.fails("group reset-offsets g --to +1 --remove-members -y", 1, "run `goatq cluster upgrade`");
-    let partitions = vec![ResetPartition { index: 0, offset: 2, base: -1 }];
-    let id: Uuid = cli.json("topic describe skip")["id"].as_str().unwrap().parse().unwrap();
-    let topics = vec![ResetTopic { name: "skip".into(), id, partitions }];
-    let request = ResetGroupRequest { group: "g".into(), removes_members: true, topics };
-    assert_eq!(send_request(&node, &request, VERSION).unwrap().error_code, ErrorCode::InvalidRequest.code());
+    let request = ResetGroupRequest { group: "g".into(), removes_members: true, topics: Vec::new() };
+    let refusal = send_request(&node, &request, 10_054).unwrap().error_message;
+    assert!(refusal.as_ref().is_some_and(|it| it.contains("needs format level 6")), "{refusal:?}");
     drop(consumer);
     cli.shows("group list g", "Empty");
     cli.ok("group reset-offsets g --to +1 --remove-members -y");
