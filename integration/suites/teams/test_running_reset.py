@@ -91,7 +91,8 @@ def test_no_client_undoes_the_reset(
                 name = f"payments-{poison}-{client}-{protocol}"
                 ada.result("topic", "create", name, "--partitions", "1")
                 produce(ada, name, range(1), "first", poison, "third")
-                options = {"client": client, "topic": name, "group": name, "protocol": protocol, "is_static": is_static}
-                consumers.append(running.enter_context(StockConsumer(session_folder, ada, name, **options)))
+                options = {"client": client, "topic": name, "group": name, "protocol": protocol}
+                consumer = StockConsumer(session_folder, ada, name, is_static=is_static, **options)
+                consumers.append(running.enter_context(consumer))
         with ThreadPoolExecutor(len(consumers)) as pool:
             list(pool.map(skip, consumers))
