@@ -18,7 +18,7 @@ use std::process::ExitCode;
 use clap::{Args, CommandFactory, Parser, Subcommand};
 use goatq_cli::exit::format_error_chain;
 use goatq_cli::{
-    acl, backup, cluster, connect, execute, group, guardrail, mirror, output, profile, queue, quota, role,
+    acl, audit, backup, cluster, connect, execute, group, guardrail, mirror, output, profile, queue, quota, role,
     running_config, schema, signals, team, topic, transaction, user, whoami,
 };
 
@@ -82,6 +82,8 @@ enum Command {
     Team(connect::Remote<team::TeamCommand>),
     /// Show your principal, roles, rights and quotas, and the guardrails that bind you.
     Whoami(whoami::Whoami),
+    /// Search the audit trail: who changed what, and when.
+    Audit(Box<audit::Audit>),
     /// Back up a cluster to a directory or bucket, and restore it.
     #[command(alias = "backups")]
     Backup(Box<backup::Backup>),
@@ -202,6 +204,7 @@ pub fn main(commit: Option<&'static str>) -> ExitCode {
         Some(Command::Acl(remote)) => execute::acl(&remote),
         Some(Command::Role(remote)) => execute::role(&remote),
         Some(Command::Team(remote)) => execute::team(&remote),
+        Some(Command::Audit(command)) => command.run(),
         Some(Command::Whoami(command)) => command.run(),
         Some(Command::Backup(arguments)) => backup::run(&arguments),
         Some(Command::Mirror(remote)) => execute::mirror(&remote),

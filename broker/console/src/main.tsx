@@ -12,8 +12,10 @@ import { Toast } from "./components/toast";
 import { showOverridesAsEscapes } from "./overrides";
 import { MyAccess } from "./pages/access";
 import { Acls } from "./pages/acls";
+import { Audit } from "./pages/audit";
 import { BrokerPage, Brokers } from "./pages/brokers";
 import { CheckAccess } from "./pages/check";
+import { Clients } from "./pages/clients";
 import { GroupPage } from "./pages/group";
 import { Groups } from "./pages/groups";
 import { Guardrails } from "./pages/guardrails";
@@ -41,6 +43,7 @@ const PAGES = new Map<string, FunctionComponent<{ name: string; tab?: string; qu
   ["group", GroupPage],
   ["queues", Queues],
   ["queue", QueuePage],
+  ["clients", Clients],
   ["mirrors", Mirrors],
   ["reassignments", Reassignments],
   ["users", Users],
@@ -48,6 +51,7 @@ const PAGES = new Map<string, FunctionComponent<{ name: string; tab?: string; qu
   ["roles", Roles],
   ["role", RolePage],
   ["guardrails", Guardrails],
+  ["audit", Audit],
   ["my-access", MyAccess],
   ["check", CheckAccess],
 ]);

@@ -504,3 +504,59 @@ export interface SchemaCheck {
   /** The latest version, if all are deleted. */
   deleted_version: number | null;
 }
+
+export type Dimension = "principal" | "client_id" | "address" | "topic";
+
+/** Each is per second. */
+export interface Rates {
+  bytes_in: number;
+  bytes_out: number;
+  requests: number;
+  errors: number;
+  throttled_ms: number;
+}
+
+/** A name is null if it did not fit. */
+export type TrafficRow = Rates & Partial<Record<Dimension, string | null>>;
+
+export interface Top {
+  by: Dimension[];
+  rows: TrafficRow[];
+  other: Rates | null;
+  warnings: string[];
+}
+
+export interface Connection {
+  broker: number;
+  listener: string;
+  address: string;
+  principal: string;
+  client_id: string;
+  software: string | null;
+  software_version: string | null;
+  age_ms: number;
+}
+
+export interface OpenConnections {
+  connections: Connection[];
+  warnings: string[];
+}
+
+export interface AuditEvent {
+  id: string;
+  time_ms: number;
+  node: number;
+  kind: "change" | "dropped" | "gap";
+  principal: string;
+  address?: string;
+  action: string;
+  resource: string;
+  details: string;
+}
+
+export interface AuditPage {
+  events: AuditEvent[];
+  older: number | null;
+  begins_ms: number | null;
+  warnings: string[];
+}

@@ -2,6 +2,7 @@
 //!
 //! [`start`] starts the components, and [`RunningNode::shutdown`] stops them in reverse order.
 
+mod audit_trail;
 mod ballast;
 mod cluster;
 mod coordinators;
@@ -181,6 +182,7 @@ impl RunningNode {
                 "shutdown timed out draining requests; closed connections with requests still in flight"
             );
         }
+        self.node.audit_trail.finish().await;
         if let Some(nodes) = &self.servers.nodes {
             self.node.controller.deliver_last_change(QUORUM_HANDOVER_TIMEOUT).await;
             // Other nodes fail over immediately, so wait only briefly for their requests.

@@ -6,6 +6,7 @@ mod call;
 mod changes;
 mod connector;
 mod identity;
+mod incidents;
 mod produce;
 mod queues;
 mod range;
@@ -142,7 +143,8 @@ impl Console {
     /// Runs a call on a blocking thread, because the HTTP server shares its thread with group commit and the
     /// coordinators. A query ends when its client leaves; a change runs to its end.
     async fn run(&self, method: Method, route: String, call: Call) -> Result<Response> {
-        let is_search = route == SEARCH_ROUTE;
+        // These take seconds, and must leave threads to the other calls.
+        let is_search = [SEARCH_ROUTE, "clients/traffic", "audit"].contains(&&*route);
         let busy = |_| HttpError::new(ErrorKind::Unreachable, "this node is busy with other searches; try again");
         let _admission = is_search.then(|| self.admitted_searches.try_acquire()).transpose().map_err(busy)?;
         let turn = if is_search { Some(self.searches.clone().acquire_owned().await) } else { None };

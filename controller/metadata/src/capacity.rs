@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 use crate::image::{Acl, ConfigKind, ConfigResource, MetadataImage, TopicImage};
 use crate::record::{DelegationTokenRecord, MetadataRecord};
 
-/// The topics without which groups, transactions and the schema registry do not work.
-pub(crate) const INTERNAL_TOPICS: [&str; 4] =
-    ["__consumer_offsets", "__transaction_state", "__share_group_state", "_schemas"];
+/// The topics without which groups, transactions, the schema registry and the audit trail do not work.
+pub(crate) const INTERNAL_TOPICS: [&str; 5] =
+    ["__consumer_offsets", "__transaction_state", "__share_group_state", "_schemas", crate::topic_name::AUDIT_TOPIC];
 /// The memory of a topic, partition, ACL, configured resource or token, with its index entries but without its strings.
 const ITEM_BYTES: usize = 512;
 /// The memory of a string beyond its text.

@@ -13,6 +13,8 @@ pub(crate) const MAX_TOPIC_NAME: usize = 249;
 
 /// The topic that holds the metadata log. No client may create it.
 pub const METADATA_TOPIC: &str = "__cluster_metadata";
+/// The internal topic that holds the audit trail.
+pub const AUDIT_TOPIC: &str = "__goatq_audit";
 
 /// Why a topic name is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]

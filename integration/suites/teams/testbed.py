@@ -41,8 +41,9 @@ def team_cluster(folder: Path, jwks_url: str) -> Cluster:
     }
     cluster = secured_cluster(folder, settings, 3)
     write_properties(folder / "admin.properties", scram_file(ADMIN, PASSWORD))
-    for node in cluster.nodes.values():
+    for number, node in cluster.nodes.items():
         node.settings[REGISTRY] = reserve_address()
+        node.settings["broker.rack"] = f"zone-{number}"
     return cluster
 
 

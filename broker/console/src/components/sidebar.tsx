@@ -10,12 +10,14 @@ const SECTIONS = {
   Schemas: "M9 4C4 4 9 12 4 12c5 0 0 8 5 8M15 4c5 0 0 8 5 8-5 0 0 8-5 8",
   Groups: "M9 3h6v6H9zM3 16h6v5H3zM15 16h6v5h-6zM12 9v3M6 16v-4h12v4",
   Queues: "M4 6v12M8 6v12M12 6v12M16 12h5M18 9l3 3-3 3",
+  Clients: "M5 20v-6M12 20V4M19 20V10",
   Mirrors: "M9 9h11v11H9zM5 15H4V4h11v1",
   Reassignments: "M4 8h16l-4-4M20 16H4l4 4",
   Users: "M12 4a4 4 0 100 8 4 4 0 000-8M4 21c1-7 15-7 16 0",
   ACLs: "M12 3l8 3c0 8-2 12-8 15-6-3-8-7-8-15zM9 12l2 2 4-5",
   Roles: "M9 5a3 3 0 100 6 3 3 0 000-6M3 19c1-6 11-6 12 0M16 5a3 3 0 010 6M18 15q2.5 1 3 4",
   Guardrails: "M3 8h18v5H3zM7 13v7M17 13v7M7 5v3M17 5v3",
+  Audit: "M12 3a9 9 0 100 18 9 9 0 000-18M12 7v5l3 3",
   "My access": "M8 11a4 4 0 100 8 4 4 0 000-8M11 12l9-8M16 8l3 3",
 };
 

@@ -31,6 +31,9 @@ pub(crate) async fn handle(cx: &RequestContext, request: AlterClientQuotasReques
     let requested = requested.filter_map(|(entity, entry)| Some((entity.as_ref().ok()?.resource(), changes(entry))));
     let command = IncrementalAlterConfigs { resources: requested.collect(), validate_only: request.validate_only };
     let submitted = submit(cx, command, 0).await;
+    if let Ok(response) = &submitted {
+        cx.keep_config_changes(&response.changed);
+    }
     // An entity that the request repeats gets one result.
     let mut seen = BTreeSet::new();
     let entries = entities.into_iter().zip(request.entries).filter(|(_, entry)| {
@@ -53,9 +56,9 @@ fn log_quota_changes(cx: &RequestContext, entry: &QuotaChanges) {
     let resource = entry.entity.iter().map(describe).collect::<Vec<_>>().join(",");
     for op in &entry.ops {
         if op.remove {
-            cx.log_change("removed client quota", &resource, &op.key);
+            cx.log_line("removed client quota", &resource, &op.key);
         } else {
-            cx.log_change("set client quota", &resource, format_args!("{}={}", op.key, op.value));
+            cx.log_line("set client quota", &resource, format_args!("{}={}", op.key, op.value));
         }
     }
 }

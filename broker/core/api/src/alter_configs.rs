@@ -80,7 +80,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: AlterConfigsRequest) ->
         for (target, resource) in &submitted {
             let error = outcome(&result, target);
             if error.is_none() && !request.validate_only {
-                cx.log_change("replaced all configs", format_args!("{:?}:{}", target.kind, target.name), "");
+                cx.log_line("replaced all configs", format_args!("{:?}:{}", target.kind, target.name), "");
                 for config in &resource.configs {
                     cx.log_config_change(target, ConfigOperation::Set, &config.name, config.value.as_deref());
                 }

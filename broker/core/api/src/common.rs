@@ -43,6 +43,7 @@ pub(super) mod tiering_off;
 pub(super) mod tls_update;
 pub(super) mod tokens;
 pub(super) mod topic_error;
+mod traffic;
 pub(super) mod txn_error;
 pub(super) mod txn_verification;
 pub(super) mod voter_error;

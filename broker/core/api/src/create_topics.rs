@@ -108,6 +108,10 @@ pub(crate) async fn handle(cx: &RequestContext, request: CreateTopicsRequest) ->
         let authorized = cx.check_topic_creation(&topic.name).map_err(refusal);
         match authorized.and_then(|()| quota.charge(&topic.name, new_partitions(cx, &topic))) {
             _ if topic.name == METADATA_TOPIC => rejected.push(invalid(topic.name, CreateTopicError::MetadataTopic)),
+            Ok(()) if topic.name == InternalTopic::Audit.name() => {
+                let message = "This name is reserved for the audit trail, whose topic the brokers create.";
+                rejected.push(failed(topic.name, ErrorCode::InvalidRequest, message.into()));
+            }
             Err((code, message)) => rejected.push(failed(topic.name, code, message)),
             Ok(()) => allowed.push(topic),
         }

@@ -112,7 +112,13 @@ async fn delete(
     if offset < 0 || offset > high_watermark {
         return Err(ErrorCode::OffsetOutOfRange);
     }
-    cx.log_change("deleted records", topic, format_args!("partition={} before_offset={offset}", partition.index()));
+    let details = format_args!("partition={} before_offset={offset}", partition.index());
+    if topic.ends_with("-repartition") {
+        // Kafka Streams trims these topics twice a minute, which would bury the other changes.
+        cx.log_line("deleted records", topic, details);
+    } else {
+        cx.log_change("deleted records", topic, details);
+    }
     if is_tiered {
         return Ok(Deleted { partition, offset, leader_epoch, is_tiered });
     }

@@ -10,6 +10,7 @@ use goatq_config::schemas;
 use goatq_metadata::decide::topics::{DeleteTopicError, DeleteTopics, TopicReference};
 use goatq_metadata::decide::undelete::HideTopics;
 use goatq_metadata::image::AclOperation;
+use goatq_metadata::topic_name::AUDIT_TOPIC;
 use goatq_protocol::message::delete_topics::{DeletableTopicResult, DeleteTopicsRequest, DeleteTopicsResponse};
 use goatq_protocol::{ApiKey, ErrorCode};
 
@@ -21,6 +22,8 @@ use super::common::submit::{WireError, refusal, submit};
 
 const INTERNAL: &str = "This internal topic holds the only copy of the coordinators' state, such as group offsets. Delete \
                         groups or abort transactions instead.";
+
+const AUDIT: &str = "This topic holds the audit trail. Only its retention removes events.";
 
 const SCHEMAS: &str = "This topic holds the only copy of the schemas that records need to be decoded. Delete its subjects \
                        permanently first.";
@@ -125,6 +128,9 @@ fn admit(cx: &RequestContext, requested: Vec<TopicReference>) -> (Vec<TopicRefer
 fn protect_internal(cx: &RequestContext, topic: TopicReference) -> Result<TopicReference, DeletableTopicResult> {
     let image = cx.node.image();
     let name = topic.name.as_ref().or(image.topics.by_id(&topic.id).map(|known| &known.name));
+    if name.is_some_and(|name| *name == AUDIT_TOPIC) {
+        return Err(result(topic, Some((ErrorCode::PolicyViolation, AUDIT.into()))));
+    }
     if name.is_some_and(|name| is_internal(name)) {
         return Err(result(topic, Some((ErrorCode::PolicyViolation, INTERNAL.into()))));
     }

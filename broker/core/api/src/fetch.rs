@@ -92,6 +92,7 @@ pub(super) async fn serve(cx: &RequestContext, request: FetchRequest, syncing: &
     };
     let now = cx.node.clock.monotonic();
     let rack = (params.any_replica && !request.rack_id.is_empty()).then(|| request.rack_id.clone());
+    let reader_rack = cx.rack_of_reader(replica_id, &request.rack_id);
     let report = params.follower.map(|_| FollowerReport::new(&request, syncing)).unwrap_or_default();
     if params.follower.is_some() {
         // Keeps the followers of idle partitions from appearing to lag when the next record arrives.
@@ -114,14 +115,15 @@ pub(super) async fn serve(cx: &RequestContext, request: FetchRequest, syncing: &
         Ok(finished) => {
             // Follower fetches are never marked cold, because a lagging replica must catch up quickly.
             let cold = params.follower.is_none() && results.iter().any(|(_, result)| result.records.is_from_disk());
-            let throttle_time_ms = match params.follower {
-                Some(_) => 0,
-                None => cx.record_quota_usage(ApiKey::Fetch, QuotaType::Consumed, || {
-                    results.iter().map(|(_, result)| result.records.len()).sum()
-                }),
+            let bytes = results.iter().map(|(_, result)| result.records.len()).sum();
+            let (reader, throttle_time_ms) = match params.follower {
+                Some(_) => (Fetcher::Follower, 0),
+                None => (Fetcher::Consumer, cx.record_quota_usage(ApiKey::Fetch, QuotaType::Consumed, || bytes)),
             };
+            cx.count_fetched(reader, reader_rack, bytes);
             let (response, files) = response::response(cx, results, &finished);
             let response = FetchResponse { throttle_time_ms, ..response };
+            cx.measure_fetch(&response);
             match cx.reply_with_files(&response, files, charge) {
                 Outcome::Reply(reply) => Outcome::Reply(Reply { cold, ..reply }),
                 other => other,

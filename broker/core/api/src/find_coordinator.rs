@@ -45,26 +45,23 @@ pub(crate) async fn handle(cx: &RequestContext, request: FindCoordinatorRequest)
 
 async fn find(cx: &RequestContext, key_type: i8, key: &ByteString) -> Result<(i32, Endpoint), ErrorCode> {
     let topic = match key_type {
-        GROUP => InternalTopic::ConsumerOffsets,
-        TRANSACTION => InternalTopic::TransactionState,
-        SHARE if cx.api_version >= 6 => InternalTopic::ShareGroupState,
-        _ => return Err(ErrorCode::InvalidRequest),
-    };
-    match topic {
-        InternalTopic::ConsumerOffsets => cx.check_group(AclOperation::Describe, key)?,
-        InternalTopic::TransactionState => cx.check_transaction(AclOperation::Describe, key)?,
-        InternalTopic::ShareGroupState => cx.check_cluster(AclOperation::ClusterAction)?,
-    }
+        GROUP => cx.check_group(AclOperation::Describe, key).and(Ok(InternalTopic::ConsumerOffsets)),
+        TRANSACTION => cx.check_transaction(AclOperation::Describe, key).and(Ok(InternalTopic::TransactionState)),
+        SHARE if cx.api_version >= 6 => {
+            cx.check_cluster(AclOperation::ClusterAction).and(Ok(InternalTopic::ShareGroupState))
+        }
+        _ => Err(ErrorCode::InvalidRequest),
+    }?;
     if key_type == SHARE && !is_share_key(key) {
         return Err(ErrorCode::InvalidRequest);
     }
     if cx.node.image().topics.by_name(topic.name()).is_none() && cx.node.auto_create.internal(topic).await.is_err() {
         return Err(ErrorCode::CoordinatorNotAvailable);
     }
-    let partition = match topic {
-        InternalTopic::ConsumerOffsets => cx.node.groups.partition_of(key),
-        InternalTopic::TransactionState => cx.node.txns.partition_of(key),
-        InternalTopic::ShareGroupState => cx.node.share_states.partition_of(key),
+    let partition = match key_type {
+        GROUP => cx.node.groups.partition_of(key),
+        TRANSACTION => cx.node.txns.partition_of(key),
+        _ => cx.node.share_states.partition_of(key),
     };
     leader(cx, topic, partition).ok_or(ErrorCode::CoordinatorNotAvailable)
 }

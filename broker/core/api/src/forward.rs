@@ -18,15 +18,14 @@ use goatq_protocol::frame::PREFIX_LEN;
 use goatq_protocol::header::RequestHeader;
 use goatq_protocol::wire::Versioned;
 use goatq_protocol::{ApiKey, ErrorCode};
-use goatq_rpc::access_keys;
 use goatq_rpc::forward::{ForwardRequest, ForwardResponse, VERSION};
+use goatq_rpc::{access_keys, audit_events};
 use goatq_runtime::budget::Charge;
 
 use super::{Dispatcher, RequestContext};
 
 pub(super) async fn handle(cx: RequestContext, body: Bytes) -> Outcome {
-    let is_inter_broker = cx.connection.listener == cx.node.config.current().network.inter_broker_listener;
-    if cx.check_cluster(AclOperation::ClusterAction).is_err() || !is_inter_broker {
+    if !cx.is_from_node() {
         let error_code = ErrorCode::ClusterAuthorizationFailed.code();
         return cx.reply(&ForwardResponse { error_code, ..Default::default() });
     }
@@ -93,7 +92,7 @@ pub(super) fn context(node: Arc<Node>, login: Login, peer: SocketAddr, listener:
 /// Excludes nesting, APIs that belong to a connection, and APIs that would hand the user's credentials to the sender.
 fn is_forwardable(header: &RequestHeader) -> bool {
     match header.api_key {
-        ApiKey::Envelope => ![VERSION, access_keys::VERSION].contains(&header.api_version),
+        ApiKey::Envelope => ![VERSION, access_keys::VERSION, audit_events::VERSION].contains(&header.api_version),
         ApiKey::SaslHandshake
         | ApiKey::SaslAuthenticate
         | ApiKey::ShareFetch

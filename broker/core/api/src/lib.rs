@@ -12,7 +12,9 @@ pub(crate) mod alter_replica_log_dirs;
 pub(crate) mod alter_share_group_offsets;
 pub(crate) mod alter_user_scram_credentials;
 pub(crate) mod api_versions;
+mod audit_events;
 pub(crate) mod backup;
+mod clients;
 pub(crate) mod common;
 pub(crate) mod consumer_group_describe;
 pub(crate) mod consumer_group_heartbeat;
@@ -126,6 +128,7 @@ use goatq_rpc::PrivateApi;
 use goatq_runtime::budget::Charge;
 use goatq_runtime::resources::{Holder, Resource};
 use goatq_runtime::telemetry::metrics::requests::Fetcher;
+use goatq_runtime::telemetry::traffic::Usage;
 use goatq_storage::log::FileRange;
 
 /// Per-request context passed to a handler.
@@ -176,11 +179,13 @@ impl RequestContext {
 
     /// Mutes the connection after the response, and returns the time as `throttle_time_ms`.
     fn throttle(&self, key: ApiKey, throttle_time: Duration) -> i32 {
+        let millis = i32::try_from(throttle_time.as_millis()).unwrap_or(i32::MAX);
         if !throttle_time.is_zero() {
+            self.measure(None, Usage { throttled_ms: millis.unsigned_abs().into(), ..Usage::default() });
             self.connection.throttle_time.request(throttle_time);
             self.node.metrics.requests.record_throttle(key, throttle_time);
         }
-        i32::try_from(throttle_time.as_millis()).unwrap_or(i32::MAX)
+        millis
     }
 
     /// Bytes that the client's quota allows it to fetch now: 0 while that is overdrawn, `i32::MAX` without a quota.
@@ -210,8 +215,11 @@ impl RequestContext {
             }
         };
         let parts = encode_response_parts(self.correlation_id, response, self.api_version);
-        match parts.and_then(|parts| parts.into_iter().map(chunk).collect()) {
-            Ok(chunks) => Outcome::Reply(Reply { chunks, charge, cold: false }),
+        match parts.and_then(|parts| parts.into_iter().map(chunk).collect::<Result<Vec<_>, _>>()) {
+            Ok(chunks) => {
+                self.measure_response(response, || chunks.iter().map(Chunk::len).sum());
+                Outcome::Reply(Reply { chunks, charge, cold: false })
+            }
             Err(error) => Outcome::Close(CloseReason::Encode(format!("{}: {error}", R::KEY))),
         }
     }
@@ -279,6 +287,7 @@ impl Dispatcher {
         let node = Arc::clone(&self.node);
         let connection = Arc::clone(connection);
         let mut cx = RequestContext { node, connection, api_version, correlation_id, client_id, size };
+        cx.measure(None, Usage { requests: 1, bytes_in: size, ..Usage::default() });
         if api_key == ApiKey::Envelope && !self.of_controller {
             let api = PrivateApi::from_version(api_version).ok_or(CloseReason::UnknownApi(api_key.code()))?;
             return Ok(common::request_quota::start_private(table::private(api), cx, body));
@@ -308,6 +317,10 @@ impl Service for Dispatcher {
 
     fn waits_for_memory(&self, frame: &[u8]) -> bool {
         frame.starts_with(&ApiKey::Produce.code().to_be_bytes())
+    }
+
+    fn on_open(&self, connection: &Arc<ConnectionInfo>) {
+        self.node.connections.add(connection);
     }
 
     fn identify(&self, connection: &Arc<ConnectionInfo>, frame: &[u8]) -> Option<Peer> {

@@ -188,7 +188,9 @@ async fn find_by_name(cx: &RequestContext, name: ByteString, create_by: Option<I
         error
     } else if topic_name::check(&name).is_err() {
         ErrorCode::InvalidTopicException
-    } else if let Some(deadline) = create_by {
+    } else if let Some(deadline) = create_by
+        && name != InternalTopic::Audit.name()
+    {
         let mut quota = MutationQuota::new(cx, ApiKey::Metadata, true);
         let defaults = cx.node.config.current();
         if InternalTopic::from_name(&name).is_none()

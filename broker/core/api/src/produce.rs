@@ -118,7 +118,9 @@ fn start_appends(cx: RequestContext, request: ProduceRequest) -> Stage<impl Futu
     let acks = match transaction::check(&cx, &request).and(acks) {
         Ok(acks) => acks,
         Err(error) => {
+            cx.measure_produce(&request, 0);
             let responses: Vec<_> = request.topic_data.into_iter().map(|topic| reject_topic(topic, error)).collect();
+            cx.measure_produce_errors(&responses);
             if acks == Ok(Acks::None) {
                 return Stage::Completed(complete_without_acks(&cx, responses));
             }
@@ -126,6 +128,7 @@ fn start_appends(cx: RequestContext, request: ProduceRequest) -> Stage<impl Futu
         }
     };
     let throttle_time_ms = cx.record_quota_usage(ApiKey::Produce, QuotaType::Produced, || cx.size);
+    cx.measure_produce(&request, throttle_time_ms);
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     let transaction = request.transactional_id;
     let partitions = request.topic_data.iter().map(|topic| topic.partition_data.len()).sum();
@@ -185,6 +188,7 @@ async fn complete_after_acks(
 }
 
 fn complete(cx: &RequestContext, acks: Acks, throttle_time_ms: i32, responses: Vec<TopicProduceResponse>) -> Outcome {
+    cx.measure_produce_errors(&responses);
     match acks {
         Acks::None => complete_without_acks(cx, responses),
         Acks::Leader | Acks::AllInSync => build_reply(cx, throttle_time_ms, responses),

@@ -23,6 +23,9 @@ use goatq_rpc::queue_messages::{
     NOTE_EXIT, PURGE, QueueMessagesRequest, QueueMessagesResponse as Response, RECEIVE, ReceiveTerms, VERSION, WAIT,
 };
 use goatq_runtime::purgatory::Signal;
+use goatq_runtime::telemetry::metrics::costs::Rack;
+use goatq_runtime::telemetry::metrics::requests::Fetcher;
+use goatq_runtime::telemetry::traffic::Usage;
 use tokio::time::{Instant, timeout};
 
 use super::RequestContext;
@@ -186,8 +189,12 @@ impl Target<'_> {
         }
         let batches = Bytes::from(batches.concat());
         partition.counts().fetch_requests.add(1);
-        partition.counts().bytes_out.add(batches.len() as u64);
-        cx.record_quota_usage(ApiKey::Envelope, QuotaType::Consumed, || batches.len() as u64);
+        let bytes_out = batches.len() as u64;
+        partition.counts().bytes_out.add(bytes_out);
+        let throttled_ms =
+            cx.record_quota_usage(ApiKey::Envelope, QuotaType::Consumed, || bytes_out).unsigned_abs().into();
+        cx.count_fetched(Fetcher::Consumer, Rack::Unknown, bytes_out);
+        cx.measure(Some(partition.topic()), Usage { requests: 1, bytes_out, throttled_ms, ..Usage::default() });
         Ok(Response { partition: index, delivered, batches, ..Default::default() })
     }
 

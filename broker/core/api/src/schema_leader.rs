@@ -4,7 +4,6 @@
 
 use bytes::Bytes;
 use goatq_auth::groups::Groups;
-use goatq_metadata::image::AclOperation;
 use goatq_net::{CloseReason, Outcome};
 use goatq_node::schemas::{Call, Caller, Leadership, Response, WriteError};
 use goatq_protocol::ErrorCode;
@@ -17,8 +16,7 @@ const DENIED: &str =
     "brokers need ClusterAction and the same inter.broker.listener.name to reach the leader of _schemas";
 
 pub(super) async fn handle(cx: RequestContext, body: Bytes) -> Outcome {
-    let is_inter_broker = cx.connection.listener == cx.node.config.current().network.inter_broker_listener;
-    if cx.check_cluster(AclOperation::ClusterAction).is_err() || !is_inter_broker {
+    if !cx.is_from_node() {
         return cx.reply(&failure(ErrorCode::ClusterAuthorizationFailed, &DENIED));
     }
     match SchemaLeaderRequest::from_bytes(body, VERSION) {

@@ -21,6 +21,8 @@ use goatq_protocol::wire::Records;
 use goatq_protocol::{ApiKey, ErrorCode, Uuid};
 use goatq_queues::SessionGuard;
 use goatq_queues::session::{FINAL, FIRST, SessionError, ShareSessionRequest};
+use goatq_runtime::telemetry::metrics::costs::Rack;
+use goatq_runtime::telemetry::metrics::requests::Fetcher;
 
 use super::RequestContext;
 use super::common::acknowledgements::{Acknowledger, PartitionAckResult, PartitionAcks, acknowledge, needs_no_session};
@@ -40,9 +42,10 @@ pub(crate) async fn handle(cx: &RequestContext, request: ShareFetchRequest) -> O
         Ok(mut response) => {
             let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
             let records = partitions.filter_map(|partition| partition.records.as_ref());
-            response.throttle_time_ms = cx.record_quota_usage(ApiKey::ShareFetch, QuotaType::Consumed, || {
-                records.map(|records| records.len() as u64).sum()
-            });
+            let bytes = records.map(|records| records.len() as u64).sum();
+            response.throttle_time_ms = cx.record_quota_usage(ApiKey::ShareFetch, QuotaType::Consumed, || bytes);
+            cx.count_fetched(Fetcher::Consumer, Rack::Unknown, bytes);
+            cx.measure_share_fetch(&response);
             cx.reply_with_files(&response, Vec::new(), Some(memory.into_charge()))
         }
         Err((code, message)) => cx.reply(&ShareFetchResponse {

@@ -227,6 +227,8 @@ pub(super) fn private(api: PrivateApi) -> Handler {
         PrivateApi::AccessKeys => |cx, body| Started::Alone(super::access_keys::handle(cx, body).boxed()),
         PrivateApi::Guardrails => |cx, body| Started::Alone(super::guardrails::handle(cx, body).boxed()),
         PrivateApi::ResetGroup => |cx, body| Started::Alone(super::reset_group::handle(cx, body).boxed()),
+        PrivateApi::Clients => |cx, body| Started::Alone(super::clients::handle(cx, body).boxed()),
+        PrivateApi::AuditEvents => |cx, body| Started::Alone(super::audit_events::handle(cx, body).boxed()),
         PrivateApi::QueueMessages => |cx, body| Started::Alone(super::queue_messages::handle(cx, body).boxed()),
         PrivateApi::Access => |cx, body| Started::Alone(super::access::handle(cx, body).boxed()),
         PrivateApi::Scrub => |cx, body| Started::Alone(super::scrub::handle(cx, body).boxed()),

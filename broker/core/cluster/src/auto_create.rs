@@ -23,8 +23,10 @@ use crate::metadata::applied::AppliedMetadata;
 pub(crate) const MAX_REPLICAS: usize = 3;
 
 /// Builds the creation request. Segments are small because a coordinator reads the whole partition when it loads.
-pub fn new_internal_topic(topic: InternalTopic, config: &BrokerConfig, image: &MetadataImage) -> NewTopic {
+pub fn new_internal_topic(topic: InternalTopic, live: &LiveConfig, image: &MetadataImage) -> NewTopic {
+    let config = &*live.current();
     match topic {
+        InternalTopic::Audit => audit_topic(live, image),
         InternalTopic::ConsumerOffsets => {
             let offsets = &config.offsets;
             NewTopic {
@@ -65,6 +67,24 @@ pub fn new_internal_topic(topic: InternalTopic, config: &BrokerConfig, image: &M
                 settings.segment_bytes,
             )
         }
+    }
+}
+
+/// The topic names each config that the cluster's defaults could otherwise use to delete events early.
+fn audit_topic(live: &LiveConfig, image: &MetadataImage) -> NewTopic {
+    let retention = live.audit_retention().map(|(key, _, value)| (key.into(), text(&value.to_string())));
+    let fixed = [
+        ("cleanup.policy", "delete"),
+        ("compression.type", "uncompressed"),
+        ("max.message.bytes", "8388608"),
+        ("segment.bytes", "16777216"),
+        ("segment.ms", "86400000"),
+    ];
+    NewTopic {
+        partitions: 1,
+        replication_factor: auto_replication_factor(&live.current(), image),
+        configs: fixed.into_iter().map(|(key, value)| (key.into(), text(value))).chain(retention).collect(),
+        ..NewTopic::named(InternalTopic::Audit.name())
     }
 }
 
@@ -192,9 +212,8 @@ impl AutoCreate {
     /// # Errors
     /// See [`AutoCreateError`].
     pub async fn internal(&self, topic: InternalTopic) -> Result<Uuid, AutoCreateError> {
-        let config = self.config.current();
         let image = self.controller.image();
-        let created = self.create(&image, new_internal_topic(topic, &config, &image), false).await;
+        let created = self.create(&image, new_internal_topic(topic, &self.config, &image), false).await;
         let reason = created.as_ref().err().map(ToString::to_string);
         let mut last_error = self.last_error.lock();
         if let Some(reason) = reason.as_ref().filter(|_| *last_error != reason) {

@@ -3,8 +3,8 @@
 use std::any::Any;
 use std::fmt;
 use std::net::SocketAddr;
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use goatq_auth::audit::Actor;
@@ -12,6 +12,7 @@ use goatq_auth::authorizer::{LatestDecision, PrincipalContext};
 use goatq_auth::login::Login;
 use goatq_config::http::HTTP_LISTENER;
 use goatq_runtime::resources::Holder;
+use goatq_runtime::telemetry::metrics::costs::PrincipalCounts;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -35,6 +36,8 @@ pub struct ConnectionInfo {
     pub latest_decision: LatestDecision,
     /// The peer's node id, once it has authenticated as a cluster member.
     pub node: OnceLock<i32>,
+    /// The counters of the peer's principal, once it has written or read records.
+    pub costs: OnceLock<Arc<PrincipalCounts>>,
     /// The timer for this connection's delayed requests.
     pub timer: LazyTimer,
     /// Values that are dropped when the connection closes.
@@ -59,6 +62,7 @@ impl ConnectionInfo {
             login,
             latest_decision: LatestDecision::default(),
             node: OnceLock::new(),
+            costs: OnceLock::new(),
             timer: LazyTimer::default(),
             extensions: Extensions::default(),
             throttle_time: ThrottleTime::default(),
@@ -92,7 +96,7 @@ impl ConnectionInfo {
         (unawaited.swap(0, Ordering::Relaxed) as usize).clamp(own_bytes, own_bytes + MAX_UNAWAITED_BYTES as usize)
     }
 
-    pub(crate) fn latest_holder(&self) -> Holder {
+    pub fn latest_holder(&self) -> Holder {
         self.latest_holder.lock().clone()
     }
 
@@ -100,7 +104,7 @@ impl ConnectionInfo {
         self.is_node.store(true, Ordering::Relaxed);
     }
 
-    pub(crate) fn is_node(&self) -> bool {
+    pub fn is_node(&self) -> bool {
         self.is_node.load(Ordering::Relaxed)
     }
 

@@ -13,6 +13,7 @@ pub mod http_port;
 pub mod info;
 pub mod limits;
 mod memory;
+pub mod open;
 pub mod outbox;
 pub mod policy;
 pub mod pool;

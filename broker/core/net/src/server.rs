@@ -340,6 +340,7 @@ impl ConnectionTask {
             incoming = secured;
         }
         let info = Arc::new(info);
+        shared.service.on_open(&info);
         let connection =
             Box::new(Connection::new(Arc::clone(&info), Arc::clone(shared), Arc::clone(&activity), memory));
         let on_turn = |turn| {

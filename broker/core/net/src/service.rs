@@ -25,6 +25,9 @@ pub trait Service: Send + Sync + 'static {
     /// poll of the returned future, which follows immediately.
     fn call(&self, connection: &Arc<ConnectionInfo>, frame: Bytes) -> Started;
 
+    /// Learns of a connection before its first request.
+    fn on_open(&self, _connection: &Arc<ConnectionInfo>) {}
+
     /// Returns who sends a frame that starts with these bytes. After `None`, the connection asks again later.
     fn identify(&self, _connection: &Arc<ConnectionInfo>, _frame: &[u8]) -> Option<Peer> {
         Some(Peer::Client)
@@ -73,7 +76,7 @@ pub enum Chunk {
 
 impl Chunk {
     /// Returns the number of remaining bytes.
-    pub(crate) fn len(&self) -> usize {
+    pub fn len(&self) -> usize {
         match self {
             Self::Memory(bytes) => bytes.len(),
             Self::File(range) => usize::try_from(range.len()).unwrap_or(usize::MAX),
@@ -81,7 +84,7 @@ impl Chunk {
     }
 
     /// Returns whether no bytes remain.
-    pub(crate) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 }

@@ -1,7 +1,8 @@
-//! A running node's state, and its schema registry.
+//! A running node's state, its schema registry and its part of the audit trail.
 //!
 //! [`Node`] is what API handlers reach. [`schemas`] runs the schema registry.
 
+pub mod audit_trail;
 mod node;
 pub mod profile;
 pub mod schemas;

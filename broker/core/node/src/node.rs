@@ -18,6 +18,7 @@ use goatq_controller::service::calls::LeaderRequest;
 use goatq_metadata::SubmitError;
 use goatq_metadata::image::MetadataImage;
 use goatq_net::certificates::Certificates;
+use goatq_net::open::OpenConnections;
 use goatq_net::sasl::SaslServer;
 use goatq_partition::PartitionRegistry;
 use goatq_partition::directories::Directories;
@@ -31,6 +32,7 @@ use goatq_runtime::telemetry::metrics::Metrics;
 use goatq_runtime::threads::offload::{DecompressionSlots, Offload};
 use goatq_runtime::throttle::Throttles;
 
+use crate::audit_trail::AuditTrail;
 use crate::schemas::Schemas;
 use goatq_coordinator_host::group::GroupCoordinator;
 use goatq_coordinator_host::producer_ids::ProducerIds;
@@ -78,6 +80,9 @@ pub struct Node {
     /// Bounds the large batches that are decompressed at a time.
     pub decompression_lock: Arc<DecompressionSlots>,
     pub audit: Arc<AuditLog>,
+    pub audit_trail: Arc<AuditTrail>,
+    /// The open connections of the broker's and the controller's listeners.
+    pub connections: Arc<OpenConnections>,
     pub certificates: Arc<Certificates>,
     /// Leaders suspected to be down, regardless of the metadata.
     pub lost_brokers: LostBrokers,

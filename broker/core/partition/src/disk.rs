@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use goatq_config::safeguards::INTERNAL_TOPICS;
+use goatq_config::internal_topic::InternalTopic;
 use goatq_metadata::planted::Planted;
 use goatq_storage::error::{AppendError as LogAppendError, LogError};
 use goatq_storage::health::DirHealth;
@@ -17,9 +17,9 @@ use crate::{AppendError, Partition};
 /// How often a thread that waits for a partition's locks checks whether the directory has stalled.
 pub(crate) const STALL_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Returns whether only coordinators write to the topic.
+/// Returns whether only the brokers write to the topic.
 pub fn is_internal(topic: &str) -> bool {
-    INTERNAL_TOPICS.contains(&topic)
+    InternalTopic::from_name(topic).is_some()
 }
 
 /// Returns whether a directory takes a topic's records. If not, its replicas of that topic give up their leaderships

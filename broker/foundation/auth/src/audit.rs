@@ -2,6 +2,13 @@
 //!
 //! Each kind of event has its own rate limit, and each client a share of it, so one client cannot hide other events.
 //! Every text is a string field, which both log formats escape. No argument may contain a secret.
+//!
+//! With an authorizer, a change also becomes an [`Event`] of the audit trail. It waits in the [`outbox`] until the node
+//! has stored it, so it never delays the change.
+
+mod event;
+mod outbox;
+pub mod shares;
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Display};
@@ -14,6 +21,10 @@ use goatq_runtime::telemetry::metrics::encode::Metric;
 use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
+use tokio::sync::Notify;
+
+pub use event::{ConfigValues, Event, EventKind};
+use outbox::Outbox;
 
 /// Longer fields are truncated.
 const MAX_FIELD_BYTES: usize = 1024;
@@ -72,6 +83,9 @@ pub struct AuditLog {
     login_failed: Mutex<Limiter>,
     denied: Mutex<Limiter>,
     change: Mutex<Limiter>,
+    /// `None` if the node keeps no trail.
+    outbox: Option<Mutex<Outbox>>,
+    has_events: Notify,
 }
 
 /// Writes a line with the common fields, unless `$user` at the actor's address is over the limit.
@@ -95,7 +109,21 @@ macro_rules! write_event {
 impl AuditLog {
     pub fn new(clock: Arc<dyn Clock>) -> Self {
         let limit = |lines_per_client| Mutex::new(Limiter { lines_per_client, ..Limiter::default() });
-        Self { clock, login: limit(100), login_failed: limit(20), denied: limit(100), change: limit(10_000) }
+        Self {
+            clock,
+            login: limit(100),
+            login_failed: limit(20),
+            denied: limit(100),
+            change: limit(10_000),
+            outbox: None,
+            has_events: Notify::new(),
+        }
+    }
+
+    /// Also keeps the changes for the trail.
+    #[must_use]
+    pub fn with_trail(self, node: i32) -> Self {
+        Self { outbox: Some(Mutex::new(Outbox::new(node, self.clock.wall_ms()))), ..self }
     }
 
     /// Records a successful authentication.
@@ -131,6 +159,12 @@ impl AuditLog {
 
     /// Records a successful administrative change.
     pub fn change(&self, actor: Actor<'_>, action: &'static str, resource: impl Display, details: impl Display) {
+        self.log_change(actor, action, &resource, &details);
+        self.keep(|| change(actor.principal, Some(actor.peer), action, &resource, &details));
+    }
+
+    /// Like [`Self::change`], but writes only the line.
+    pub fn log_change(&self, actor: Actor<'_>, action: &'static str, resource: &dyn Display, details: &dyn Display) {
         write_event!(
             self.change,
             info,
@@ -149,6 +183,82 @@ impl AuditLog {
         let resource = bounded(resource);
         let details = optional(details);
         tracing::info!(target: "audit", event = "change", principal, resource, details, "{action}");
+        self.keep(|| change(&principal, None, action, &resource, &details.unwrap_or_default()));
+    }
+
+    /// Adds a changed config to the trail. The caller logs the request that changed it.
+    pub fn keep_config(&self, actor: Actor<'_>, resource: &dyn Display, values: ConfigValues) {
+        self.keep(|| {
+            let [old, new] = [&values.old, &values.new].map(|value| value.as_deref().unwrap_or("(unset)"));
+            let details = format!("{}: {old} -> {new}", values.key);
+            let config =
+                ConfigValues { key: bounded(values.key), old: values.old.map(bounded), new: values.new.map(bounded) };
+            Event {
+                config: Some(config),
+                ..change(actor.principal, Some(actor.peer), "altered config", resource, &details)
+            }
+        });
+    }
+
+    /// Marks in the trail that this node's previous run may have lost events.
+    pub fn keep_gap(&self) {
+        self.keep(|| Event {
+            kind: EventKind::Gap,
+            action: "possible gap".to_owned(),
+            details: "This node had crashed, or stopped before it had stored its last events. Its log has them."
+                .to_owned(),
+            ..Event::default()
+        });
+    }
+
+    fn keep(&self, event: impl FnOnce() -> Event) {
+        if let Some(outbox) = &self.outbox {
+            let event = event();
+            outbox.lock().push(event, self.clock.wall_ms());
+            self.has_events.notify_one();
+        }
+    }
+
+    /// Counts an event that the trail has refused.
+    pub fn count_dropped(&self, principal: &str) {
+        if let Some(outbox) = &self.outbox {
+            outbox.lock().count_dropped(principal);
+            self.has_events.notify_one();
+        }
+    }
+
+    /// Takes the next events to store, as JSON. `is_last` includes the counts of dropped events before they are due.
+    pub fn take_events(&self, max_bytes: usize, is_last: bool) -> Vec<String> {
+        let now = if is_last { Duration::MAX } else { self.clock.monotonic() };
+        self.outbox.as_ref().map(|outbox| outbox.lock().take(max_bytes, now, self.clock.wall_ms())).unwrap_or_default()
+    }
+
+    /// Waits until [`Self::take_events`] may return more.
+    pub async fn wait_for_events(&self) {
+        match self.outbox.as_ref().and_then(|outbox| outbox.lock().report_time()) {
+            Some(due) => {
+                let _ =
+                    tokio::time::timeout(due.saturating_sub(self.clock.monotonic()), self.has_events.notified()).await;
+            }
+            None => self.has_events.notified().await,
+        }
+    }
+}
+
+fn change(
+    principal: &str,
+    peer: Option<SocketAddr>,
+    action: &str,
+    resource: &dyn Display,
+    details: &dyn Display,
+) -> Event {
+    Event {
+        principal: bounded(principal),
+        address: peer.map(|peer| peer.ip().to_canonical()),
+        action: action.to_owned(),
+        resource: bounded(resource),
+        details: bounded(details),
+        ..Event::default()
     }
 }
 
@@ -179,7 +289,10 @@ impl Collector for AuditLog {
         kinds.iter().try_for_each(|(event, kind)| metric.count(&[("event", event)], kind.lock().events))?;
         let help = "Audit events that the rate limit kept out of the log.";
         let mut metric = Metric::counter(&mut encoder, "goatq_audit_events_suppressed", help)?;
-        kinds.iter().try_for_each(|(event, kind)| metric.count(&[("event", event)], kind.lock().suppressed))
+        kinds.iter().try_for_each(|(event, kind)| metric.count(&[("event", event)], kind.lock().suppressed))?;
+        let help = "Changes for which the audit trail had no room.";
+        let dropped = self.outbox.as_ref().map_or(0, |outbox| outbox.lock().dropped_total);
+        Metric::counter(&mut encoder, "goatq_audit_trail_dropped_events", help)?.count(&[], dropped)
     }
 }
 

@@ -4,7 +4,8 @@
 //! Alter imply Describe, and AlterConfigs implies DescribeConfigs; these implications apply only to allow rules.
 //!
 //! Unlike in Kafka, a client also has the ACLs of its [groups](Groups), and of the roles that have it or one of its
-//! groups as a member.
+//! groups as a member. Only Alter on the cluster gives any right on the audit trail's topic, which a wildcard ACL
+//! therefore neither opens nor lists.
 
 mod latest;
 mod rules;
@@ -22,6 +23,7 @@ use goatq_metadata::format::Gate;
 use goatq_metadata::image::{
     Acl, AclOperation, AclsImage, GROUP_PREFIX, MetadataImage, PatternType, ROLE_PREFIX, ResourceType,
 };
+use goatq_metadata::topic_name::AUDIT_TOPIC;
 use parking_lot::RwLock;
 
 use super::groups::Groups;
@@ -206,6 +208,9 @@ impl Authorizer {
     ) -> Verdict<&'a Acl> {
         if self.config.super_users.contains(client.principal) {
             return Verdict::SuperUser;
+        }
+        if kind == ResourceType::Topic && name == AUDIT_TOPIC {
+            return self.judge(rules, client, AclOperation::Alter, (ResourceType::Cluster, CLUSTER));
         }
         let principals = Principals::new(rules, client);
         let mut allowing = None;

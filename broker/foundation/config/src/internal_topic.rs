@@ -9,6 +9,8 @@ pub enum InternalTopic {
     TransactionState,
     /// `__share_group_state`.
     ShareGroupState,
+    /// `__goatq_audit`.
+    Audit,
 }
 
 impl InternalTopic {
@@ -18,12 +20,13 @@ impl InternalTopic {
             Self::ConsumerOffsets => "__consumer_offsets",
             Self::TransactionState => "__transaction_state",
             Self::ShareGroupState => "__share_group_state",
+            Self::Audit => goatq_metadata::topic_name::AUDIT_TOPIC,
         }
     }
 
     /// Looks up an internal topic by name.
     pub fn from_name(name: &str) -> Option<Self> {
-        [Self::ConsumerOffsets, Self::TransactionState, Self::ShareGroupState]
+        [Self::ConsumerOffsets, Self::TransactionState, Self::ShareGroupState, Self::Audit]
             .into_iter()
             .find(|topic| topic.name() == name)
     }

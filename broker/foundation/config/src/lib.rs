@@ -4,6 +4,7 @@
 //! dynamic, static (file, environment, `--set`), built-in default. A topic override takes precedence over all of these.
 //! For retention and the settings that elections rely on, the value stored in the metadata replaces the static one.
 
+mod audit;
 pub mod broker;
 mod build;
 pub mod check;

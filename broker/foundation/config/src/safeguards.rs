@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use goatq_metadata::balance::{DRAIN, MAINTENANCE};
 use goatq_metadata::image::{ConfigKind, ConfigResource, MetadataImage};
 
-/// Names of the brokers' internal topics.
-pub const INTERNAL_TOPICS: [&str; 3] = ["__consumer_offsets", "__transaction_state", "__share_group_state"];
+/// The internal topics that hold the coordinators' state.
+const COMPACTED_TOPICS: [&str; 3] = ["__consumer_offsets", "__transaction_state", "__share_group_state"];
 const CLEANUP_POLICY: &str = "cleanup.policy";
 
 /// Checks the values that differ from the image, so that an earlier mistake blocks no other change. `values` is the
@@ -19,7 +19,7 @@ pub(super) fn validate(
 ) -> Result<(), String> {
     let differs = |key: &str| values.get(key).map(String::as_str) != image.configs.value(resource, key);
     match resource.kind {
-        ConfigKind::Topic if INTERNAL_TOPICS.contains(&&*resource.name) => {
+        ConfigKind::Topic if COMPACTED_TOPICS.contains(&&*resource.name) => {
             let is_new = image.topics.by_name(&resource.name).is_none();
             let is_compacted = values.get(CLEANUP_POLICY).is_some_and(|policy| policy.trim() == "compact");
             if is_compacted || !(is_new || differs(CLEANUP_POLICY)) {

@@ -176,7 +176,7 @@ pub(super) fn validate(name: &str, values: &BTreeMap<String, String>, layers: &L
     }
     store(layers)?;
     let topic = TopicConfig::build(values, layers);
-    if topic.compact || super::safeguards::INTERNAL_TOPICS.contains(&name) {
+    if topic.compact || super::internal_topic::InternalTopic::from_name(name).is_some() {
         return Err(
             "Remote log storage does not support compacted or internal topics. Set cleanup.policy=delete.".into()
         );

@@ -5,7 +5,9 @@
 
 pub mod access;
 pub mod access_keys;
+pub mod audit_events;
 pub mod backup;
+pub mod clients;
 pub mod describe_activity;
 pub mod describe_queues;
 pub mod describe_tiering;
@@ -64,6 +66,8 @@ private_apis! {
     Scrub => scrub;
     Access => access;
     Guardrails => guardrails;
+    Clients => clients;
+    AuditEvents => audit_events;
     ResetGroup => reset_group;
 }
 
@@ -76,12 +80,13 @@ impl PrivateApi {
     /// Returns whether brokers send it to each other. Forward counts against the quotas of the user that it names.
     pub fn is_inter_broker(self) -> bool {
         use PrivateApi::{
-            FetchAhead, Forward, ListSharePartitions, Mirror, QueueState, ReadReplica, SchemaLeader, Scrub,
-            WriteDeadLetters,
+            AuditEvents, FetchAhead, Forward, ListSharePartitions, Mirror, QueueState, ReadReplica, SchemaLeader,
+            Scrub, WriteDeadLetters,
         };
         matches!(
             self,
-            FetchAhead
+            AuditEvents
+                | FetchAhead
                 | Forward
                 | ListSharePartitions
                 | Mirror
@@ -97,7 +102,8 @@ impl PrivateApi {
     pub fn acts_on_partitions(self) -> bool {
         matches!(
             self,
-            Self::Backup
+            Self::AuditEvents
+                | Self::Backup
                 | Self::FetchAhead
                 | Self::QueueBacklog
                 | Self::QueueMessages

@@ -5,3 +5,4 @@ pub mod health;
 pub mod log_limiter;
 pub mod loggers;
 pub mod metrics;
+pub mod traffic;

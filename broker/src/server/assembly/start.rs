@@ -145,7 +145,11 @@ impl StartupContext {
         let initial_config = config.current();
         let mut seeds = StdRng::from_seed(options.seed);
         let metrics = Arc::new(Metrics::new());
-        let audit = Arc::new(AuditLog::new(options.clock.clone()));
+        let mut audit = AuditLog::new(options.clock.clone());
+        if initial_config.security.access.is_some() {
+            audit = audit.with_trail(initial_config.identity.node_id);
+        }
+        let audit = Arc::new(audit);
         let quorum = &initial_config.quorum;
         let compares_clocks = quorum.max_clock_skew_ms > 0 && !quorum.is_standalone(initial_config.identity.node_id);
         let clock =
@@ -269,7 +273,7 @@ async fn start_all(options: NodeOptions, mut starting: StartupContext) -> Result
     starting.spawn(applier.run(controller.watch(), starting.cancel.clone()));
     applied.wait_for(controller.image().applied_index).await;
     starting.stop.run_until_cancelled(keys::load_dynamic(&starting)).await;
-    let node = node(&mut starting, directories, controller, partitions, applied, options.loggers);
+    let node = node(&mut starting, directories, &dirs, controller, partitions, applied, options.loggers);
     start_background_tasks(&starting, &node, &dirs);
     super::disks::start_resigner(&disk_watch, &node);
     let repairer = replication::start(&starting, &node, &workers, (receivers.proposals, receivers.corruptions));
@@ -480,6 +484,7 @@ fn applier(
 fn node(
     starting: &mut StartupContext,
     directories: Arc<Directories>,
+    dirs: &OpenDirs,
     controller: Controller,
     partitions: Arc<PartitionRegistry>,
     applied: AppliedMetadata,
@@ -514,6 +519,8 @@ fn node(
         offload: starting.offload,
         decompression_lock: Arc::default(),
         audit: starting.audit.clone(),
+        audit_trail: super::audit_trail::start(starting, &controller, &applied, &partitions, &dirs.metadata),
+        connections: Arc::default(),
         certificates: starting.certificates.clone(),
         lost_brokers: lost,
         throttles: Arc::new(throttles(&initial_config)),

@@ -14,7 +14,9 @@ use goatq_protocol::Uuid;
 use serde::Deserialize;
 
 use super::call::{Call, invalid, json};
-use super::{API_PREFIX, SEARCH_ROUTE, changes, identity, produce, queues, records, rights, roles, schemas, summaries};
+use super::{
+    API_PREFIX, SEARCH_ROUTE, changes, identity, incidents, produce, queues, records, rights, roles, schemas, summaries,
+};
 use crate::server::http::error::{HttpError, Result};
 
 /// The iteration counts that brokers accept. They are checked here because this node does the hashing.
@@ -135,6 +137,9 @@ async fn dispatch_security(method: &str, route: &str, call: &Call) -> Result<Res
         ("POST", "teams") => roles::create_team(call).await,
         ("GET", "access") => json(admin.own_access().await),
         ("POST", "access/check") => json(admin.check_access(&call.body()?).await),
+        ("GET", "clients/traffic") => incidents::traffic(call).await,
+        ("GET", "clients/connections") => incidents::connections(call).await,
+        ("GET", "audit") => incidents::audit(call).await,
         ("GET", "guardrails") => json(admin.guardrails().await),
         _ => Err(HttpError::new(ErrorKind::NotFound, format!("there is no route {method} {API_PREFIX}{route}"))),
     }

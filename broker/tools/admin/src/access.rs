@@ -145,10 +145,16 @@ impl Admin {
         if self.knows_roles().await? { self.access_call(call).await } else { Ok(()) }
     }
 
-    async fn access_call<T: DeserializeOwned>(&self, call: &AccessCall) -> Result<T> {
+    /// Refuses a cluster that lacks this release's private requests.
+    pub(crate) async fn require_release(&self) -> Result<()> {
         if !self.knows_roles().await? {
             return Err(AdminError::new(ErrorKind::Conflict, "this needs goatQ 0.9 or later on the brokers"));
         }
+        Ok(())
+    }
+
+    async fn access_call<T: DeserializeOwned>(&self, call: &AccessCall) -> Result<T> {
+        self.require_release().await?;
         self.call(Target::Any, &request(call), VERSION, |response| Ok(response.outcome.result()?)).await
     }
 }

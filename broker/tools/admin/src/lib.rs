@@ -6,8 +6,10 @@
 pub mod access;
 pub mod access_keys;
 pub mod acls;
+pub mod audit;
 pub mod backlog;
 mod client;
+pub mod clients;
 pub mod cluster;
 pub mod configs;
 pub mod consume;

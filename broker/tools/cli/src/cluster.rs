@@ -3,6 +3,7 @@
 
 mod acknowledge;
 mod bundle;
+mod clients;
 mod configs;
 mod maintenance;
 mod members;
@@ -44,6 +45,10 @@ pub enum ClusterCommand {
         #[command(flatten)]
         args: ClientArgs,
     },
+    /// Measure which clients cause the traffic: bytes, requests, errors and throttled time.
+    Top(Box<clients::Top>),
+    /// List the clients' open connections, with their software and its version.
+    Connections(clients::Connections),
     /// Read all replicas now, compare them, and wait until any damage is repaired.
     Verify(verify::Verify),
     /// Give up damaged records of which no replica has a copy, so that consumers can go on.
@@ -143,6 +148,8 @@ pub fn run(command: &ClusterCommand) -> anyhow::Result<ExitCode> {
     match command {
         Command::Status(args) => pass_or_fail(args, async |admin| status::run(admin, args).await),
         Command::Doctor { ignore, args } => args.run(async |admin| status::doctor(admin, args, ignore).await),
+        Command::Top(command) => command.args.run(async |admin| command.run(admin).await),
+        Command::Connections(command) => command.args.run(async |admin| command.run(admin).await),
         Command::Verify(command) => command.args.run(async |admin| command.run(admin).await),
         Command::SkipLost(command) => command.args.run(async |admin| command.run(admin).await),
         Command::AcknowledgeLoss(command) => command.args.run(async |admin| command.run(admin).await),

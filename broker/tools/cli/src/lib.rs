@@ -4,6 +4,7 @@
 pub mod output;
 
 pub mod acl;
+pub mod audit;
 pub mod backup;
 pub mod cluster;
 pub mod connect;

@@ -76,6 +76,16 @@ pub(crate) fn instant_ms(text: &str) -> Result<i64, String> {
     parsed.ok_or_else(|| "expected a time such as 2030-01-31T12:00:00Z, or @UNIX_TIME".to_owned())
 }
 
+/// Parses a time or an age.
+pub(crate) fn past_ms(text: &str) -> Result<i64, String> {
+    let is_bare_number = text.parse::<i64>().is_ok();
+    let parsed = time_ms(text.strip_prefix('@').unwrap_or(text), SystemClock::new().wall_ms());
+    match parsed {
+        Some(time_ms) if !is_bare_number => Ok(time_ms),
+        _ => Err("expected an age such as 2h, a time such as 2030-01-31T12:00:00Z, or @UNIX_TIME".to_owned()),
+    }
+}
+
 /// Splits comma-separated patterns. A comma in `{1,3}` or `[a,b]` separates nothing.
 pub(crate) fn patterns(list: &str) -> impl Iterator<Item = &str> {
     let mut depth = 0;

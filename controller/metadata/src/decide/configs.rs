@@ -127,6 +127,32 @@ pub enum AlterConfigError {
 pub struct AlterConfigsResponse {
     /// The resources and their results.
     pub resources: Vec<(ConfigResource, Result<(), AlterConfigError>)>,
+    /// The values that have changed, except credentials.
+    #[serde(default)]
+    pub changed: Vec<ChangedValue>,
+}
+
+/// A dynamic config before and after a change. `None` is unset.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ChangedValue {
+    pub resource: ConfigResource,
+    pub key: String,
+    pub old: Option<String>,
+    pub new: Option<String>,
+}
+
+impl ChangedValue {
+    /// Longer values are truncated, to bound the response.
+    const MAX_CHARS: usize = 1024;
+
+    fn of(cx: &Context<'_>, record: &MetadataRecord) -> Option<Self> {
+        let MetadataRecord::Config(record) = record else { return None };
+        let kind = ConfigKind::from_id(record.resource_type).filter(|kind| *kind != ConfigKind::ScramUser)?;
+        let resource = ConfigResource { kind, name: record.resource_name.to_string() };
+        let truncated = |value: &str| value.chars().take(Self::MAX_CHARS).collect();
+        let old = cx.image.configs.value(&resource, &record.key).map(truncated);
+        Some(Self { resource, key: record.key.to_string(), old, new: record.value.as_deref().map(truncated) })
+    }
 }
 
 /// A command that changes configs.
@@ -240,7 +266,8 @@ fn decide_each<C>(
     if validate_only {
         records.clear();
     }
-    Decision { records, response: AlterConfigsResponse { resources: results } }
+    let changed = records.iter().filter_map(|record| ChangedValue::of(cx, record)).collect();
+    Decision { records, response: AlterConfigsResponse { resources: results, changed } }
 }
 
 /// Clears the ELRs that a change of `min.insync.replicas` outdates. They must end in the same image in which leaders

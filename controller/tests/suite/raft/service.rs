@@ -130,7 +130,7 @@ async fn restart_restores_all_metadata() {
         resources: vec![(ConfigResource::topic("a"), vec![("retention.ms".into(), Some("5".into()))])],
         validate_only: false,
     };
-    let AlterConfigsResponse { resources } = controller.submit(alter).await.unwrap();
+    let AlterConfigsResponse { resources, .. } = controller.submit(alter).await.unwrap();
     assert_eq!(resources[0].1, Ok(()));
     let deleted = controller.submit(DeleteTopics { topics: vec![TopicReference::name("b")] }).await.unwrap();
     assert_eq!(deleted.topics[0].1, Ok(()));

@@ -177,7 +177,7 @@ fn log_restored(cx: &RequestContext, resource: &ConfigResource, key: &str, value
     match resource.kind {
         ConfigKind::ScramUser => cx.log_change("altered SCRAM credential", &resource.name, format_args!("Set {key}")),
         ConfigKind::ClientQuota => cx.log_change("set client quota", &resource.name, format_args!("{key}={value}")),
-        _ => cx.log_config_change(resource, ConfigOperation::Set, key, Some(value)),
+        _ => cx.log_new_config(resource, key, value),
     }
 }
 

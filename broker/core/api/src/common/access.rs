@@ -39,6 +39,12 @@ impl RequestContext {
         self.is_authorized(operation, ResourceType::Cluster, CLUSTER)
     }
 
+    /// Returns whether the client may vouch for others: it has ClusterAction, and uses the inter-broker listener.
+    pub(crate) fn is_from_node(&self) -> bool {
+        self.check_cluster(AclOperation::ClusterAction).is_ok()
+            && self.connection.listener == self.node.config.current().network.inter_broker_listener
+    }
+
     /// Returns whether a listing may show this topic to the client.
     pub(crate) fn may_list_topic(&self, name: &str) -> bool {
         self.is_authorized(AclOperation::Describe, ResourceType::Topic, name)

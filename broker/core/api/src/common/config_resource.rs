@@ -100,12 +100,31 @@ pub(crate) async fn check_effects(
     changes: &[ConfigChange],
     replaces: bool,
 ) -> Result<bool, WireError> {
+    check_audit_topic(cx, target, changes, replaces)?;
     cordons::check(cx, target, changes)?;
     queue_topic::check(cx, target, changes, replaces)?;
     super::host_names::check(cx, target, changes).await?;
     schemas_topic::check(cx, target, changes, replaces).await?;
     super::tiering_off::check(cx, target, changes, replaces).await?;
     tls_update::check(cx, target, changes, replaces).await
+}
+
+fn check_audit_topic(
+    cx: &RequestContext,
+    target: &ConfigResource,
+    changes: &[ConfigChange],
+    replaces: bool,
+) -> Result<(), WireError> {
+    if target.kind != ConfigKind::Topic || target.name != topic_name::AUDIT_TOPIC {
+        return Ok(());
+    }
+    let checked = match replaces {
+        true => {
+            Err("This topic holds the audit trail. Change single configs, with IncrementalAlterConfigs.".to_owned())
+        }
+        false => changes.iter().try_for_each(|change| cx.node.config.check_audit_change(change)),
+    };
+    checked.map_err(|message| (ErrorCode::PolicyViolation, message.into()))
 }
 
 /// Stores config changes, and waits until changed cordons are in effect.
@@ -115,6 +134,7 @@ pub(crate) async fn store(
     update: ConfigUpdate,
 ) -> Result<AlterConfigsResponse, WireError> {
     let response = claims.submit(cx, update).await?;
+    cx.keep_config_changes(&response.changed);
     if response.resources.iter().any(|(resource, result)| resource.kind == ConfigKind::Broker && result.is_ok()) {
         cordons::report(cx).await?;
     }

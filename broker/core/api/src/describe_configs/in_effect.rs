@@ -42,7 +42,7 @@ pub(super) fn apply(entries: &mut [Described], live: &LiveConfig, image: &Metada
     let derived = derived(image, None, factor, "log.durability");
     let values = [
         of_node(live, &config),
-        of_topics(&config, image),
+        of_topics(live, image),
         of_security(live, &config),
         derived,
         live.overruled_retention(),
@@ -126,7 +126,8 @@ fn of_node(live: &LiveConfig, config: &BrokerConfig) -> Values {
 }
 
 /// An internal topic that exists keeps its shape. For the others, returns the shape that they would get now.
-fn of_topics(config: &BrokerConfig, image: &MetadataImage) -> Values {
+fn of_topics(live: &LiveConfig, image: &MetadataImage) -> Values {
+    let config = &*live.current();
     let mut values = vec![("default.replication.factor", default_replication_factor(config, image).to_string())];
     for (topic, partitions_key, replicas_key, min_isr_key) in INTERNAL_TOPICS {
         let (partitions, replicas, min_isr) = if let Some(existing) = image.topics.by_name(topic.name()) {
@@ -134,7 +135,7 @@ fn of_topics(config: &BrokerConfig, image: &MetadataImage) -> Values {
             let min_isr = image.configs.value(&ConfigResource::topic(topic.name()), MIN_ISR);
             (existing.partition_count(), replicas, min_isr.map(str::to_owned))
         } else {
-            let new = new_internal_topic(topic, config, image);
+            let new = new_internal_topic(topic, live, image);
             let min_isr = new.configs.iter().find(|(name, _)| name == MIN_ISR).and_then(|(_, value)| value.as_deref());
             (new.partitions, usize::try_from(new.replication_factor).unwrap_or(1), min_isr.map(str::to_owned))
         };

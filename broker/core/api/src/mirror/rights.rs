@@ -1,6 +1,5 @@
 //! The rights that mirrors need besides ALTER on the cluster: those of changing their topics by hand.
 
-use goatq_metadata::decide::configs::ConfigOperation;
 use goatq_metadata::decide::mirrors::CreateMirror;
 use goatq_metadata::decide::owners::SetMirrorOwner;
 use goatq_metadata::image::AclOperation::{self, AlterConfigs, Create, Delete, Read, Write};
@@ -17,7 +16,7 @@ impl Requester for RequestContext {
     }
 
     fn log_adoption(&self, key: &str, value: &str) {
-        self.log_config_change(&ConfigResource::all_brokers(), ConfigOperation::Set, key, Some(value));
+        self.log_new_config(&ConfigResource::all_brokers(), key, value);
     }
 }
 

@@ -31,7 +31,8 @@ impl RequestAppends {
         Self { acks, turn: StagingTurn::new(bytes), unused_bytes: bytes, first_partition: None }
     }
 
-    pub(super) fn on_appended(&mut self, partition: &Arc<Partition>, bytes: usize) {
+    pub(super) fn on_appended(&mut self, cx: &RequestContext, partition: &Arc<Partition>, bytes: usize) {
+        cx.costs().produced.add(bytes as u64);
         self.unused_bytes = self.unused_bytes.saturating_sub(bytes);
         self.first_partition.get_or_insert_with(|| partition.clone());
     }

@@ -88,7 +88,7 @@ impl<'a> AppendStage<'a> {
             let appended = appended.and_then(|()| self.partition(name, found.as_deref(), response_index, data, batch));
             let response = match appended {
                 Ok(FirstStage::Appended(partition, appended)) => {
-                    self.appends.on_appended(&partition, bytes);
+                    self.appends.on_appended(self.cx, &partition, bytes);
                     let response = success(index, &appended);
                     self.pending.push(PendingAck::new(response_index, partition, &appended));
                     response

@@ -62,7 +62,7 @@ pub(super) async fn append_later(
         Some(appended) if !appended.as_ref().is_err_and(needs_offload) => appended,
         _ => append_offloaded(cx, permit, records, options, time).await,
     };
-    appended.inspect(|_| appends.on_appended(partition, bytes))
+    appended.inspect(|_| appends.on_appended(cx, partition, bytes))
 }
 
 /// Appends a batch on a blocking thread.

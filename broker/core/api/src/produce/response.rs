@@ -96,6 +96,7 @@ pub(super) fn complete_without_acks(cx: &RequestContext, responses: Vec<TopicPro
     let reason = format!("{}-{}: {}", topic.name, failed.index, error.name());
     let unsent = ProduceResponse { responses, ..ProduceResponse::default() };
     cx.node.metrics.requests.record_error_codes(&unsent, cx.api_version);
+    cx.measure_response(&unsent, || 0);
     Outcome::Close(CloseReason::UnacknowledgedProduceFailed(reason))
 }
 

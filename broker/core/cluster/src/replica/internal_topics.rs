@@ -40,6 +40,7 @@ fn topics(config: &BrokerConfig) -> Vec<Topic> {
         (InternalTopic::TransactionState.name(), transactions.replication_factor, transactions.min_in_sync),
         (InternalTopic::ShareGroupState.name(), share_states.replication_factor, share_states.min_in_sync),
         (schemas::TOPIC, None, 2),
+        (InternalTopic::Audit.name(), None, 1),
     ];
     let unset = all.into_iter().filter(|(_, factor, _)| factor.is_none());
     unset.map(|(name, _, full_min_insync)| Topic { name, full_min_insync, growth: Growth::default() }).collect()

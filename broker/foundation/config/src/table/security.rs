@@ -33,6 +33,10 @@ const VALIDATORS: &[&str] = &[
 keys! { pub(super) KEYS:
     "allow.everyone.if.no.acl.found" Boolean Some("false"), Low ReadOnly Any, Honoured
         "Whether the authorizer allows all operations on resources that have no ACLs.";
+    "audit.retention.bytes" Long Some("1073741824"), Low ReadOnly AtLeast(1_048_576), Honoured
+        "The size limit with which the audit trail's topic is created. No client can set a lower one.";
+    "audit.retention.ms" Long Some("7776000000"), Low ReadOnly AtLeast(60_000), Honoured
+        "The retention time with which the audit trail's topic is created. No client can set a shorter one.";
     "authorizer.class.name" Text Some(""), Low ReadOnly OneOf(&["", STANDARD_AUTHORIZER]), Honoured
         "Set to org.apache.kafka.metadata.authorizer.StandardAuthorizer to enforce ACLs (managed with \
          goatq acl) for all but super users. Empty disables authorization.";

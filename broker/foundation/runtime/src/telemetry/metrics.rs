@@ -7,6 +7,7 @@
 pub mod activity;
 mod bounded;
 pub mod coordinator;
+pub mod costs;
 pub mod encode;
 pub mod histogram;
 pub mod idle;
@@ -31,6 +32,7 @@ use prometheus_client::collector::Collector;
 use prometheus_client::registry::Registry;
 
 use super::clients::ClientTelemetry;
+use super::traffic::Traffic;
 use crate::resources::Resources;
 use coordinator::GroupMetrics;
 use lag::remote::RemoteWatermarks;
@@ -50,6 +52,10 @@ pub struct Metrics {
     pub requests: Arc<RequestMetrics>,
     /// Traffic by topic.
     pub topics: Arc<TopicMetrics>,
+    /// Traffic by principal and by rack.
+    pub costs: Arc<costs::CostMetrics>,
+    /// Traffic by client, while somebody measures it.
+    pub traffic: Traffic,
     /// Connections.
     pub network: Arc<NetworkMetrics>,
     /// Replication between brokers.
@@ -76,6 +82,8 @@ impl Metrics {
             activity: Mutex::default(),
             requests: Arc::default(),
             topics: Arc::default(),
+            costs: Arc::default(),
+            traffic: Traffic::default(),
             network: Arc::default(),
             replication: Arc::default(),
             groups: Arc::default(),
@@ -88,6 +96,7 @@ impl Metrics {
         };
         metrics.collect_from(metrics.requests.clone());
         metrics.collect_from(metrics.topics.clone());
+        metrics.collect_from(metrics.costs.clone());
         metrics.collect_from(metrics.network.clone());
         metrics.collect_from(metrics.replication.clone());
         metrics.collect_from(metrics.groups.clone());

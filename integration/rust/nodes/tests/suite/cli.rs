@@ -1,7 +1,9 @@
 //! The commands that connect to a cluster, run as processes against real nodes.
 
+mod audit;
 mod backup;
 mod balancer;
+mod clients;
 mod cluster;
 mod data_types;
 mod dev;
@@ -54,6 +56,10 @@ const SMALL: [&str; 4] = [
     "share.coordinator.state.topic.num.partitions=1",
     "group.initial.rebalance.delay.ms=0",
 ];
+
+/// Settings with which the tests' clients are super users.
+const SECURED: [&str; 2] =
+    ["authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS"];
 
 /// Runs `goatq` with the flags that select a cluster. Command lines are split at spaces.
 struct Cli {

@@ -7,8 +7,6 @@ use serde_json::json;
 use super::*;
 use crate::data_safety::upgrade::start_on_fixture;
 
-const SECURED: [&str; 2] =
-    ["authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS"];
 const CHECK: &str = "acl check --principal ada --operation read --topic t";
 
 /// Creates a membership without the command's own checks. Returns the broker's refusal.

@@ -274,7 +274,7 @@ const PATHS: &[Path] = &[
 
 /// The private requests and configs that neither send records to another place nor show their content.
 const NO_RECORDS: &str = "
-    Access
+    Access AuditEvents Clients
     DescribeActivity DescribeTiering ListSharePartitions QueueState SchemaLeader SchemaRegistry Scrub TieredStore
     ResetGroup
     Guardrails
