@@ -28,7 +28,7 @@ func options(topic, file string) []kgo.Opt {
 	all := []kgo.Opt{
 		kgo.SeedBrokers(strings.Split(settings["bootstrap.servers"], ",")...), kgo.SASL(login.AsSha256Mechanism()),
 		kgo.ClientID(settings["client.id"]), kgo.ConsumerGroup(settings["group.id"]), kgo.ConsumeTopics(topic),
-		kgo.DisableAutoCommit(), kgo.FetchMaxWait(500 * time.Millisecond),
+		kgo.Rack(settings["client.rack"]), kgo.DisableAutoCommit(), kgo.FetchMaxWait(500 * time.Millisecond),
 	}
 	if settings["group.protocol"] == "consumer" {
 		all = append(all, kgo.ServerSideBalancer())
