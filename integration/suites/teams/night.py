@@ -97,12 +97,8 @@ def twenty_producers(members: dict[str, Login], topic: str) -> Iterator[None]:
 
 def name_the_flood(cluster: Cluster, admin: Login, members: dict[str, Login]) -> None:
     with twenty_producers(members, "shop-orders"):
-
-        def all_twenty() -> list[dict[str, Any]]:
-            rows = follow(admin, "cluster top --topic shop-orders")["rows"]
-            return rows if len(rows) == 20 else []
-
-        first, second, *_ = until("all producers write", all_twenty)
+        until("all producers write", lambda: len(admin.result("cluster", "top", "--topic", "shop-orders")["rows"]) == 20)
+        first, second, *_ = follow(admin, "cluster top --topic shop-orders")["rows"]
         assert (first["principal"], first["client_id"], first["address"]) == ("User:bob", "checkout-13", "127.0.0.1")
         assert first["bytes_in"] > 20 * second["bytes_in"]
         assert admin.console(cluster.nodes[3], "clients/traffic")[1]["rows"][0]["client_id"] == "checkout-13"
@@ -114,7 +110,7 @@ def name_the_flood(cluster: Cluster, admin: Login, members: dict[str, Login]) ->
             rows = admin.result("cluster", "top", "--sort", "throttled")["rows"]
             return [row["client_id"] for row in rows if row["throttled_ms"]]
 
-        assert until("the quota applies", most_throttled) == ["checkout-13"]
+        until("the quota slows only that client", lambda: most_throttled() == ["checkout-13"])
 
 
 def skip_a_record(ada: Login, folder: Path) -> None:
@@ -187,10 +183,10 @@ def test_the_night(cluster: Cluster, members: dict[str, Login], session_folder: 
 
     def trail() -> str:
         events = admin.result("audit", "--limit", "1000")["events"]
-        text = "".join("{node} {principal} {action} {resource} {details}\n".format(**it) for it in events)
-        return text if "queue.paused: true" in text else ""
+        return "".join("{node} {principal} {action} {resource} {details}\n".format(**it) for it in events)
 
-    text = until("the trail has the last action", trail)
+    until("the trail has the last action", lambda: "queue.paused: true" in trail())
+    text = trail()
     print(text)
     for pattern in [
         r"User:admin altered config ClientQuota:user=bob,client-id=checkout-13 producer_byte_rate: \(unset\) -> 10240",

@@ -53,7 +53,7 @@ def test_top_hides_the_topics_that_its_user_may_not_describe(
     def topics() -> list[str | None]:
         return [row["topic"] for row in joe.result("cluster", "top", "--by", "topic", "--interval", "1s")["rows"]]
 
-    assert until("joe sees bob's fetches", topics) == [None]
+    until("joe sees bob's fetches, and no topic's name", lambda: topics() == [None])
     consumer.close()
     assert joe.goatq("cluster", "top", "--topic", "shop-orders").returncode == DENIED
     cluster.goatq("acl", "delete", "--principal", "joe")
