@@ -9,6 +9,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+import pytest
 from confluent_kafka import AcknowledgeType, Producer, ShareConsumer
 
 from launcher import TIMEOUT_S, Cluster, until
@@ -48,6 +49,7 @@ def test_consumers_stay_in_their_racks_and_the_counters_agree(
     series = {
         "produced": 'goatq_principal_produced_bytes_total{principal="User:bob"}',
         "consumed": 'goatq_principal_consumed_bytes_total{principal="User:bob"}',
+        "appended": "kafka_server_brokertopicmetrics_bytesin_total",
         "copied": 'goatq_fetched_bytes_total{reader="follower",rack="other"}',
         **{rack: f'goatq_fetched_bytes_total{{reader="consumer",rack="{rack}"}}' for rack in ["same", "other"]},
     }
@@ -68,8 +70,10 @@ def test_consumers_stay_in_their_racks_and_the_counters_agree(
     print(added)
     sent = 2 * len(PARTITIONS) * sum(map(len, values))
     # Batches add headers to the values.
-    for name, copies in {"produced": 1, "copied": 2, "consumed": len(CLIENTS)}.items():
+    for name, copies in {"produced": 1, "consumed": len(CLIENTS)}.items():
         assert copies * sent <= added[name] <= 1.01 * copies * sent, name
+    # Two followers copy all that is appended, which includes the consumers' commits.
+    assert added["copied"] == pytest.approx(2 * added["appended"], rel=0.001)
     assert added["same"] + added["other"] == added["consumed"]
     assert added["other"] < 0.01 * added["consumed"]
 
@@ -187,7 +191,6 @@ def test_the_night(cluster: Cluster, members: dict[str, Login], session_folder: 
 
     until("the trail has the last action", lambda: "queue.paused: true" in trail())
     text = trail()
-    print(text)
     for pattern in [
         r"User:admin altered config ClientQuota:user=bob,client-id=checkout-13 producer_byte_rate: \(unset\) -> 10240",
         *(rf"User:ada reset .* payments-billing .*payments-invoices\D{partition}\D+1\D+2" for partition in PARTITIONS),
@@ -195,4 +198,4 @@ def test_the_night(cluster: Cluster, members: dict[str, Login], session_folder: 
         r"User:ada altered config Group:payments-payouts queue.paused: true -> ",
         rf"^{killed}  possible gap",
     ]:
-        assert re.search(pattern, text, re.M), pattern
+        assert re.search(pattern, text, re.M), f"{pattern}\n{text}"
