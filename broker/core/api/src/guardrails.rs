@@ -15,6 +15,7 @@ use goatq_net::{CloseReason, Outcome};
 use goatq_protocol::ErrorCode;
 use goatq_protocol::wire::Versioned;
 use goatq_rpc::guardrails::{GuardrailsRequest, GuardrailsResponse, VERSION};
+use goatq_rpc::inventory::guardrail_bounds;
 
 use super::RequestContext;
 use super::common::submit::{WireError, catch_up, error_fields, refusal, submit};
@@ -67,14 +68,14 @@ async fn respond(cx: &RequestContext, request: &GuardrailsRequest) -> Result<Vec
 }
 
 fn log_changes(cx: &RequestContext, before: &[Guardrail], after: &[Guardrail]) {
-    let log = |action, rule: &Guardrail| {
-        cx.log_change(action, format_args!("{}*", rule.prefix), serde_json::json!(rule.bounds));
-    };
     for rule in before.iter().filter(|old| after.iter().all(|new| new.prefix != old.prefix)) {
-        log("deleted guardrail", rule);
+        cx.log_change("deleted guardrail", format_args!("{}*", rule.prefix), guardrail_bounds(&rule.bounds));
     }
     for rule in after.iter().filter(|new| !before.contains(new)) {
-        log("set guardrail", rule);
+        let old = before.iter().find(|old| old.prefix == rule.prefix);
+        let old = old.map_or_else(|| "(unset)".to_owned(), |old| guardrail_bounds(&old.bounds));
+        let details = format_args!("{old} -> {}", guardrail_bounds(&rule.bounds));
+        cx.log_change("set guardrail", format_args!("{}*", rule.prefix), details);
     }
 }
 
