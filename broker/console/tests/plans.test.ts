@@ -303,7 +303,7 @@ test("a broker's page changes the default of all brokers", async () => {
   await tab.press("Edit", /^message\.max\.bytes/);
   await tab.fill({ Value: "2MiB" });
   await tab.press("Save");
-  await tab.see("Updated message.max.bytes for all brokers without a value of their own.");
+  await tab.see("Updated message.max.bytes for the cluster.");
   await eventually(async () =>
     assert.match(
       await command(node, "cluster", "config", "list", "--broker", "3"),

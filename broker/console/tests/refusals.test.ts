@@ -196,3 +196,49 @@ test("a trim spares a topic that was created again during its question", async (
   assert.match(await confirm(), /deleted and created again/);
   assert.equal((await node.call("GET", "topic?name=swap")).partitions[0].start_offset, 0);
 });
+
+test("a chosen dead letter is forgotten with its topic", async () => {
+  const fail = (value: string) => command(node, "queue", "send", "faxes", value, "--ttl", "0");
+  await command(node, "queue", "create", "faxes");
+  await fail("old");
+  await tab.go("queue?name=faxes");
+  await tab.page.getByLabel("Choose 0/0").check();
+  await meanwhile(async () => {
+    await command(node, "queue", "alter", "faxes", "--dead-letter-topic", "dlq.others");
+    await fail("new");
+  });
+  await tab.row(/new$/).waitFor();
+  assert.equal(await tab.page.getByLabel("Choose 0/0").isChecked(), false);
+});
+
+test("a queue's settings say what a missing line removes", async () => {
+  await tab.press("Change settings");
+  await tab.fill({ "Other configs": "queue.ordering=key" });
+  await tab.press("Save");
+  await tab.see(/This removes errors.*share\.isolation\.level\..*discards the jobs that fail/);
+  await tab.press("Cancel");
+  assert.equal((await node.call("GET", "queue?name=faxes")).dead_letter_topic, "dlq.others");
+});
+
+test("an open dialog keeps its scope when the page changes", async () => {
+  await command(node, "cluster", "config", "set", "--broker", "1", "message.max.bytes=3000");
+  await tab.go("broker?name=1");
+  await tab.fill({ "Search configs": "message.max.bytes" });
+  await tab.press("Edit", /^message\.max\.bytes/);
+  await tab.fill({ Value: "4000" });
+  await node.call("PATCH", "configs?broker=1", { "message.max.bytes": null });
+  await tab.page.locator("tr", { hasText: /^message\.max\.bytes.*default/ }).waitFor();
+  await tab.press("Save");
+  await tab.see("Updated message.max.bytes.");
+  assert.doesNotMatch(JSON.stringify(await node.call("GET", "configs?cluster=true")), /message\.max\.bytes/);
+});
+
+test("a cluster's value says which brokers' files it overrides", async () => {
+  const plan = await node.call("PATCH", "configs?cluster=true&dry_run=true", { "deleted.topic.retention.ms": "2d" });
+  assert.deepEqual(plan.warnings, ["This overrides the other deleted.topic.retention.ms in the file of broker 1."]);
+});
+
+test("a reset does not bring a deleted group back", async () => {
+  const body = { offsets: { swap: { 0: 0 } } };
+  assert.equal((await node.callAs("admin", "POST", "group/reset?name=gone&shown=group/-/gone", body)).status, 404);
+});

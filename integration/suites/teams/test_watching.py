@@ -21,6 +21,13 @@ def test_a_team_sees_neither_clients_nor_changes(cluster: Cluster, members: dict
     assert ada.console(cluster.nodes[2], "audit")[0] == 403
 
 
+def test_the_connections_of_nodes_are_left_out(cluster: Cluster, members: dict[str, Login]) -> None:
+    # This makes the console forward requests to the other brokers.
+    assert members["shop"].console(cluster.nodes[1], "groups")[0] == 200
+    client_ids = {it["client_id"] for it in cluster.goatq("cluster", "connections")["connections"]}
+    assert "goatq-cluster" in client_ids and not any(it.startswith("broker-") for it in client_ids)
+
+
 def test_only_alter_on_the_cluster_opens_the_trail(cluster: Cluster, folder: Path) -> None:
     ivy = new_user(cluster, folder, "ivy")
     cluster.goatq("acl", "create", "--allow-principal", "ivy", "--operation", "read", "--topic", "*")

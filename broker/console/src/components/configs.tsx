@@ -23,13 +23,13 @@ const set = (path: string, key: string, value: string | null): Planned => ({
   method: "PATCH",
   path,
   body: { [key]: value },
-  done: `Updated ${key}${path === CLUSTER ? " for all brokers without a value of their own" : ""}.`,
+  done: `Updated ${key}${path === CLUSTER ? " for the cluster" : ""}.`,
 });
 
 function fallback(kind: "topic" | "broker", { source }: ConfigEntry) {
   if (kind === "topic") return "The topic will use the brokers' default instead.";
   if (source === "broker") return "The broker will use the cluster's value, its file's or the default instead.";
-  return "Each broker without a value of its own will use its file's or the default instead.";
+  return "This removes the cluster's value. Each broker without a dynamic value of its own will use its file's or the default.";
 }
 
 function EntryValue(entry: ConfigEntry) {
@@ -76,7 +76,7 @@ export function Configs({ kind, name }: { kind: "topic" | "broker"; name: string
           {kind === "broker" && (
             <Field label="Applies to">
               <select name="scope">
-                <option value="cluster">All brokers without a value of their own</option>
+                <option value="cluster">The cluster: overrides the brokers' files</option>
                 <option value="broker" {...(entry.source === kind && { defaultSelected: true })}>
                   Only broker {name}
                 </option>

@@ -122,31 +122,37 @@ export function Allowed({ needs, children }: { needs: Need[]; children: Children
   return isAllowed === undefined ? <span hidden aria-busy="true" /> : <>{isAllowed && children}</>;
 }
 
-/** A button that opens a dialog, for the users who have the rights. */
+/**
+ * A button that opens a dialog, for the users who have the rights. The page keeps refreshing, but the dialog keeps the
+ * data with which it opened, so that its meaning cannot change under the user's hands.
+ */
 export function Action({
   label,
   title = label,
   kind,
   needs,
+  isLive,
   children,
 }: {
   label: string;
   title?: string;
   kind?: "primary" | "danger";
   needs: Need[];
+  /** Lets the dialog follow the page. It must then say what has changed, or apply only its own preview. */
+  isLive?: boolean;
   children: Children;
 }) {
-  const [isOpen, setOpen] = useState(false);
+  const [opened, setOpened] = useState<{ children: Children }>();
   return (
     <>
       <Allowed needs={needs}>
-        <button class={kind} onClick={() => setOpen(true)}>
+        <button class={kind} onClick={() => setOpened({ children })}>
           {label}
         </button>
       </Allowed>
-      {isOpen && (
-        <Dialog title={title} onClose={() => setOpen(false)}>
-          {children}
+      {opened && (
+        <Dialog title={title} onClose={() => setOpened(undefined)}>
+          {isLive ? children : opened.children}
         </Dialog>
       )}
     </>
@@ -157,7 +163,7 @@ const Identity = createContext("");
 
 /** Binds the forms inside to a resource. One that is open cannot change a later resource of the same name. */
 export function Shown(props: {
-  kind: "topic" | "queue" | "user";
+  kind: "topic" | "queue" | "user" | "group";
   of?: { id: string; name: string };
   children: Children;
 }) {

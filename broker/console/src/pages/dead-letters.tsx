@@ -90,7 +90,7 @@ function Letters({
   const tools = (
     <div class="row">
       {pending.length > 0 && <button onClick={() => setChosenIds(pending.map(id))}>Choose all {pending.length}</button>}
-      <Action label="Redrive" needs={needs}>
+      <Action label="Redrive" needs={needs} isLive>
         <Form
           button="Redrive"
           submit={chosen.length > 0 ? redrive : () => Promise.reject(new Error("Choose some first."))}

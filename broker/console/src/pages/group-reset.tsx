@@ -1,7 +1,7 @@
 // The dialog that resets a group's offsets: a preview, the reset, and the members that have rejoined.
 import { useRef, useState } from "preact/hooks";
-import { call, change, url } from "../api";
-import { Field, type Fields, Form, Toggle } from "../components/forms";
+import { call, url } from "../api";
+import { Field, type Fields, Form, type Send, Toggle } from "../components/forms";
 import { Card, Empty, Warning } from "../components/layout";
 import { partitionId } from "../components/partitions";
 import { PositionFields, positionOf } from "../components/position";
@@ -59,7 +59,7 @@ export function ResetForm({ group: { name, type, offsets, members } }: { group: 
   const [result, setResult] = useState<{ summary: string; rejoin: Rejoin }>();
   const fields = useRef<HTMLDivElement>(null);
   if (result) return <Rejoined {...result} />;
-  const submit = async (field: Fields) => {
+  const submit = async (field: Fields, send: Send) => {
     const [topic, partition] = [field("topic"), field("partition")];
     if (partition && !topic) throw new Error("Choose the topic that the partition belongs to.");
     const topics = topic ? [{ topic, partitions: partition ? [Number(partition)] : [] }] : [];
@@ -70,7 +70,7 @@ export function ResetForm({ group: { name, type, offsets, members } }: { group: 
       return null;
     }
     // The same position could lead to other offsets by now.
-    const { changes, rejoin } = await change<ResetPlan>("POST", path, {
+    const { changes, rejoin } = await send<ResetPlan>("POST", path, {
       offsets: offsetsOf(plan, "to"),
       topic_ids: plan.topic_ids,
       shifted_from: field("position") === "shift" ? offsetsOf(plan, "from") : {},

@@ -1,7 +1,7 @@
 import { useMemo } from "preact/hooks";
 import { url, useQuery } from "../api";
 import { Chart } from "../components/chart";
-import { Action, PlannedForm } from "../components/forms";
+import { Action, PlannedForm, Shown } from "../components/forms";
 import { Alert, Card, Empty, Loaded, Page, Stats } from "../components/layout";
 import { MirrorNotes } from "../components/mirrored";
 import { PARTITION_COLUMNS, partitionId } from "../components/partitions";
@@ -28,9 +28,12 @@ function GroupActions({ group }: { group: Group }) {
       <Action
         label="Reset offsets"
         kind="primary"
+        isLive
         needs={[right("read", "group", group.name), topics.map((topic) => right("read", "topic", topic))]}
       >
-        <ResetForm group={group} />
+        <Shown kind="group" of={{ id: "-", name: group.name }}>
+          <ResetForm group={group} />
+        </Shown>
       </Action>
     </>
   );

@@ -118,7 +118,7 @@ export function QueuePage({ name }: { name: string }) {
                   columns={[...PARTITION_COLUMNS, ...FIGURES]}
                 />
               </Card>
-              {queue.dead_letter_topic && <DeadLetters queue={queue} />}
+              {queue.dead_letter_topic && <DeadLetters key={queue.id} queue={queue} />}
               <Card title="Settings">
                 {queue.hidden_configs?.map((text) => (
                   <Warning text={text} />

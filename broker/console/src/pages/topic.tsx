@@ -140,7 +140,12 @@ export function TopicPage({
                 ))}
               </nav>
               {tab === "messages" && (
-                <Messages key={address} address={address} topic={name} partitions={topic.partitions.length} />
+                <Messages
+                  key={`${topic.id} ${address}`}
+                  address={address}
+                  topic={name}
+                  partitions={topic.partitions.length}
+                />
               )}
               {tab === "partitions" && <Partitions topic={topic} />}
               {tab === "groups" && <GroupTable topic={name} />}

@@ -20,6 +20,7 @@ use goatq_runtime::telemetry::clients::ClientSoftware;
 use goatq_runtime::telemetry::traffic::{Client, ClientFilter, MAX_MEASUREMENTS, Scope};
 
 use super::RequestContext;
+use super::forward::Relaying;
 
 const MAX_REQUEST_BYTES: usize = 64 << 10;
 
@@ -79,7 +80,7 @@ fn connections(cx: &RequestContext, filter: &ClientFilter) -> Connections {
         let holder = connection.latest_holder();
         let address = connection.peer.ip().to_canonical();
         let client = Client { principal: connection.login.principal(), client_id: holder.client_id(), address };
-        !connection.is_node() && filter.matches(client)
+        !connection.is_node() && connection.extensions.get::<Relaying>().is_none() && filter.matches(client)
     });
     open.sort_unstable_by_key(|(_, age)| Reverse(*age));
     let listed = open.iter().take(MAX_CONNECTIONS).map(|(connection, age)| describe(cx.node.id, connection, *age));

@@ -24,11 +24,16 @@ use goatq_runtime::budget::Charge;
 
 use super::{Dispatcher, RequestContext};
 
+/// Marks a connection on which another node forwards its users' requests.
+#[derive(Clone)]
+pub(super) struct Relaying;
+
 pub(super) async fn handle(cx: RequestContext, body: Bytes) -> Outcome {
     if !cx.is_from_node() {
         let error_code = ErrorCode::ClusterAuthorizationFailed.code();
         return cx.reply(&ForwardResponse { error_code, ..Default::default() });
     }
+    cx.connection.extensions.keep(|| Relaying);
     let result = match ForwardRequest::from_bytes(body, VERSION) {
         Ok(request) => dispatch(&cx.node, request).await,
         Err(error) => Err(io::Error::other(error)),

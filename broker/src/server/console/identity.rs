@@ -73,6 +73,8 @@ pub(super) async fn check(call: &Call) -> Result<()> {
     let parts = Vec::from_iter(shown.splitn(3, '/'));
     let message = match parts[..] {
         ["topic", id, name] => return Ok(admin.require_same_topic(name, id).await?),
+        // A group has no id. A reset would create a deleted one again.
+        ["group", _, name] => return Ok(admin.group(name).await.map(drop)?),
         ["queue", id, name] if queue_id(call, &admin.describe_queue(name).await?.summary) != id => {
             format!("queue {name} has other topics than when you opened this, so it stays as it is")
         }
@@ -80,7 +82,7 @@ pub(super) async fn check(call: &Call) -> Result<()> {
             format!("user {name} was created again or has got a new password meanwhile, so it stays as it is")
         }
         ["queue" | "user", _, _] => return Ok(()),
-        _ => return Err(invalid("query parameter shown must be topic/ID/NAME, queue/ID/NAME or user/ID/NAME")),
+        _ => return Err(invalid("query parameter shown must be KIND/ID/NAME, of a topic, queue, user or group")),
     };
     Err(AdminError::new(ErrorKind::Conflict, message).into())
 }

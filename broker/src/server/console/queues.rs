@@ -128,6 +128,11 @@ pub(super) async fn alter(call: &Call) -> Result<Response> {
     let settings = values(configs)?;
     let change = QueueChange { queue: call.parameter("name")?.to_owned(), topic: None, settings };
     let browser = Browser::new(call, confirmed);
+    // The form removes a config when its line is gone, which is easy to overlook.
+    let removed = Vec::from_iter(change.settings.iter().filter(|(_, value)| value.is_none()).map(|(key, _)| &**key));
+    if confirmed.is_some() && !removed.is_empty() {
+        browser.note(&format!("This removes {}.", removed.join(", ")));
+    }
     browser.respond(change.apply(&call.admin, &browser).await.map(|()| None))
 }
 

@@ -199,6 +199,15 @@ impl Admin {
             let own = entries.iter().filter(|entry| entry.source == "broker" && changes.contains_key(&entry.name));
             warnings.extend(own.map(|entry| format!("Broker {id} keeps its own {}.", entry.name)));
         }
+        for (key, value) in changes.iter().filter_map(|(key, value)| Some((key, value.as_ref()?))) {
+            let is_replaced =
+                |it: &ConfigEntry| it.name == *key && it.source == "static" && it.value.as_ref() != Some(value);
+            let replaced = brokers.iter().zip(&all).filter(|(_, entries)| entries.iter().flatten().any(is_replaced));
+            let ids = Vec::from_iter(replaced.map(|(broker, _)| broker.id.to_string()));
+            if !ids.is_empty() {
+                warnings.push(format!("This overrides the other {key} in the file of broker {}.", ids.join(", ")));
+            }
+        }
         let current = all.into_iter().flatten().next().unwrap_or_default();
         warnings.extend(default_losses("Every topic", &current, changes));
         warnings

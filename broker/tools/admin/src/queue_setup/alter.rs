@@ -20,6 +20,23 @@ pub struct QueueChange {
     pub settings: Changes,
 }
 
+/// Warns of a change after which the queue keeps less than before.
+async fn lost_protections(admin: &Admin, queue: &str, own: &Changes) -> Vec<String> {
+    let mut stored = configs::overrides(admin, Resource::Group(queue.to_owned())).await.unwrap_or_default();
+    let before = GroupQueue::build(&stored);
+    stored.retain(|key, _| !own.contains_key(key));
+    stored.extend(own.iter().filter_map(|(key, value)| Some((key.clone(), value.clone()?))));
+    let after = GroupQueue::build(&stored);
+    let mut warnings = Vec::new();
+    if before.dead_letters.is_some() && after.dead_letters.is_none() {
+        warnings.push(format!("Without a dead-letter topic, queue {queue} discards the jobs that fail."));
+    }
+    for topic in before.topics.iter().filter(|topic| !after.topics.contains(topic)) {
+        warnings.push(format!("Queue {queue} no longer lists topic {topic} in {TOPICS}."));
+    }
+    warnings
+}
+
 impl QueueChange {
     fn changes(&self, registers: bool) -> Changes {
         let mut changes = self.settings.clone();
@@ -68,7 +85,8 @@ impl QueueChange {
                     configs::note_implied(operator, topic, &stored.unwrap_or_default(), &implied);
                 }
             }
-            let warnings = configs::lost_backlogs(admin, &added, (&own, &shared)).await;
+            let mut warnings = configs::lost_backlogs(admin, &added, (&own, &shared)).await;
+            warnings.extend(lost_protections(admin, queue, &own).await);
             configs::confirm_losses(admin, operator, (queue, &topics), (&own, &shared), warnings).await?;
             for topic in &found {
                 admin.require_same_topic(&topic.name, &topic.id).await?;
