@@ -50,6 +50,7 @@ use crate::{
 };
 
 mod activity;
+mod audit_events;
 mod balance;
 mod beacons;
 pub mod calls;
@@ -317,6 +318,7 @@ struct Running {
     last_leader: Mutex<Option<i32>>,
     /// Incremented when an immediate heartbeat is requested from this node.
     heartbeat_requests: watch::Sender<u64>,
+    event_sink: std::sync::OnceLock<audit_events::EventSink>,
     /// The applied index from the local broker's last heartbeat.
     local_applied: AtomicI64,
     election_timeout: Duration,

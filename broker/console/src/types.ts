@@ -535,6 +535,7 @@ export interface Connection {
   software: string | null;
   software_version: string | null;
   age_ms: number;
+  throttled_ms: number;
 }
 
 export interface OpenConnections {

@@ -45,6 +45,7 @@ use tokio::time::Instant;
 
 use super::{
     BeginHandover, CompareClock, Controller, QuorumStatus, SubmitError,
+    audit_events::AuditEvents,
     beacons::BeaconCall,
     disconnects::ConfirmLoss,
     export::ReadSnapshot,
@@ -217,7 +218,7 @@ calls! {
     CompareClock, DescribeUsage, ReadSnapshot,
     AlterPartitionReassignments, BeginHandover, ConfirmSyncs, ElectLeaders, BrokerReport,
     AddVoter, Announce, Describe, DescribeFormat, ForgetNode, LogDiverged, ProbeLog,
-    Identify, ReportSettings,
+    AuditEvents, Identify, ReportSettings,
     BeaconCall, ConfirmLoss, RegisterBroker, RemoveVoter, RequestStop, Superseded, UpdateFeatures, WantHeartbeat
 }
 

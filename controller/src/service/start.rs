@@ -131,6 +131,7 @@ async fn open_and_run(
         stop_turns: Mutex::default(),
         losses: watch::Sender::new(0),
         last_leader: Mutex::default(),
+        event_sink: std::sync::OnceLock::new(),
         heartbeat_requests: watch::Sender::new(0),
         last_leader_contact: Mutex::new(Instant::now()),
         local_applied: AtomicI64::new(-1),

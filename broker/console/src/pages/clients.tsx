@@ -85,6 +85,7 @@ function Connections({ search }: { search: Record<string, string> }) {
                 text("Listener", (it) => it.listener),
                 number("Broker", (it) => it.broker, String),
                 number("Age", (it) => it.age_ms, age),
+                number("Throttled ms", (it) => it.throttled_ms || null),
               ]}
             />
           </Card>

@@ -98,6 +98,7 @@ fn describe(broker: i32, connection: &ConnectionInfo, age: Duration) -> Connecti
         client_id: connection.latest_holder().client_id().to_owned(),
         software: software.as_ref().map(|software| software.name.clone()),
         software_version: software.map(|software| software.version),
-        age_ms: u64::try_from(age.as_millis()).unwrap_or(u64::MAX),
+        age_ms: age.as_millis() as u64,
+        throttled_ms: connection.throttle_time.remaining().as_millis() as u64,
     }
 }

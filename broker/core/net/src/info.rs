@@ -182,18 +182,30 @@ impl Departure {
 
 /// How long to mute a connection, starting with its next response.
 #[derive(Debug, Default)]
-pub struct ThrottleTime(AtomicU64);
+pub struct ThrottleTime {
+    pending_ms: AtomicU64,
+    muted_until: Mutex<Option<Instant>>,
+}
 
 impl ThrottleTime {
     /// Requests a throttle time; the longest request wins.
     pub fn request(&self, time: Duration) {
-        self.0.fetch_max(u64::try_from(time.as_millis()).unwrap_or(u64::MAX), Ordering::Relaxed);
+        self.pending_ms.fetch_max(u64::try_from(time.as_millis()).unwrap_or(u64::MAX), Ordering::Relaxed);
     }
 
     /// Takes the pending throttle time, if any.
     pub fn take(&self) -> Option<Duration> {
-        let is_pending = self.0.load(Ordering::Relaxed) > 0;
-        is_pending.then(|| Duration::from_millis(self.0.swap(0, Ordering::Relaxed)))
+        if self.pending_ms.load(Ordering::Relaxed) == 0 {
+            return None;
+        }
+        let time = Duration::from_millis(self.pending_ms.swap(0, Ordering::Relaxed));
+        *self.muted_until.lock() = Instant::now().checked_add(time);
+        Some(time)
+    }
+
+    /// Returns how much of the last throttle time is left.
+    pub fn remaining(&self) -> Duration {
+        self.muted_until.lock().map_or(Duration::ZERO, |until| until.saturating_duration_since(Instant::now()))
     }
 }
 

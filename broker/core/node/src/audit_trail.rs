@@ -2,7 +2,8 @@
 //!
 //! The node sends its events to that partition's leader, and resends them until they are committed. The leader drops
 //! those beyond their principal's [share](Shares). A marker file exists while the node may have events that are not
-//! stored, so that its next run can report a gap.
+//! stored, so that its next run can report a gap. A dedicated controller gives its events to a broker instead, over the
+//! quorum's connections.
 
 use std::io;
 use std::path::PathBuf;
@@ -15,6 +16,7 @@ use goatq_cluster::auto_create::AutoCreate;
 use goatq_cluster::inter_broker::InterBrokerClient;
 use goatq_cluster::metadata::applied::AppliedMetadata;
 use goatq_config::internal_topic::InternalTopic;
+use goatq_controller::Controller;
 use goatq_metadata::format::Gate;
 use goatq_metadata::topic_name::AUDIT_TOPIC;
 use goatq_partition::{Partition, PartitionRegistry, Writer};
@@ -44,6 +46,8 @@ const UNLIMITED_TIME: Duration = Duration::from_hours(365 * 24);
 /// What the trail needs of its node.
 pub struct TrailParts {
     pub node_id: i32,
+    pub is_broker: bool,
+    pub controller: Controller,
     pub audit: Arc<AuditLog>,
     pub clock: Arc<dyn Clock>,
     pub applied: AppliedMetadata,
@@ -89,7 +93,7 @@ impl AuditTrail {
     pub async fn run(self: Arc<Self>) {
         let audit = &self.parts.audit;
         while !self.parts.applied.image().features.allows(Gate::AuditTrail) {
-            audit.take_events(usize::MAX, true);
+            audit.take_events(usize::MAX, false);
             // The event of the upgrade itself ends this wait, and stays.
             let mut images = self.parts.applied.watch();
             tokio::select! {
@@ -99,6 +103,12 @@ impl AuditTrail {
             }
         }
         self.begin().await;
+        if self.parts.is_broker {
+            let audit = audit.clone();
+            let health = self.parts.health.clone();
+            // A node that stops may have stored its last events already.
+            self.parts.controller.take_audit_events(Box::new(move |events| health.is_serving() && audit.adopt(events)));
+        }
         loop {
             let first_attempt = Instant::now();
             let mut backoff = BACKOFF;
@@ -170,7 +180,10 @@ impl AuditTrail {
     }
 
     async fn send(&self, request: &AuditEventsRequest) -> Result<(), NotStored> {
-        let TrailParts { node_id, applied, auto_create, peers, .. } = &self.parts;
+        let TrailParts { node_id, is_broker, applied, auto_create, peers, .. } = &self.parts;
+        if !is_broker {
+            return self.give_to_broker(request).await;
+        }
         if applied.image().topics.by_name(AUDIT_TOPIC).is_none() {
             auto_create.internal(InternalTopic::Audit).await.map_err(not_stored)?;
         }
@@ -183,6 +196,17 @@ impl AuditTrail {
                 response => Err(not_stored(response.error_message.unwrap_or_default())),
             },
         }
+    }
+
+    async fn give_to_broker(&self, request: &AuditEventsRequest) -> Result<(), NotStored> {
+        let brokers = Vec::from_iter(self.parts.applied.image().brokers.unfenced().map(|broker| broker.id));
+        for broker in brokers {
+            let events = request.events.iter().map(ToString::to_string).collect();
+            if self.parts.controller.send_audit_events(broker, events).await {
+                return Ok(());
+            }
+        }
+        Err(not_stored("no broker is online and has room for them"))
     }
 
     /// Appends a node's events on the leader, and waits until they are committed.

@@ -219,6 +219,13 @@ impl AuditLog {
         }
     }
 
+    /// Takes the events of a dedicated controller, to store them with this node's own. Returns whether it had room.
+    pub fn adopt(&self, events: &[String]) -> bool {
+        let is_taken = self.outbox.as_ref().is_some_and(|outbox| outbox.lock().adopt(events));
+        self.has_events.notify_one();
+        is_taken
+    }
+
     /// Counts an event that the trail has refused.
     pub fn count_dropped(&self, principal: &str) {
         if let Some(outbox) = &self.outbox {

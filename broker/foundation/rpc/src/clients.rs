@@ -66,4 +66,6 @@ pub struct Connection {
     pub software: Option<String>,
     pub software_version: Option<String>,
     pub age_ms: u64,
+    /// How long a quota still mutes the connection.
+    pub throttled_ms: u64,
 }

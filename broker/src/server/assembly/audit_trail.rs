@@ -26,6 +26,8 @@ pub(super) fn start(
     let routing = (starting.dialer.clone(), applied.clone(), LostBrokers::default());
     let trail = AuditTrail::new(TrailParts {
         node_id: config.identity.node_id,
+        is_broker: config.quorum.is_broker,
+        controller: controller.clone(),
         audit: starting.audit.clone(),
         clock: starting.clock.clone(),
         applied: applied.clone(),

@@ -124,6 +124,9 @@ pub(crate) async fn run(admin: &Admin, args: &ClientArgs, command: &GroupCommand
             let names = Names::new("group", groups, *regex)?;
             if let Some([name]) = names.exact() {
                 let group = admin.group(name).await.map_err(|error| names.explain(error))?;
+                if group.listing.group_type == GroupType::Share && admin.seems_paused(name).await {
+                    warn(&format!("queue {name} is paused; `goatq queue resume` ends that"));
+                }
                 return args.finish(&group, || description(&group));
             }
             let groups = find_reachable(admin, &names, true).await?;

@@ -139,7 +139,7 @@ const UNFINISHED: &[&str] = &["TODO", "FIXME", "XXX", "todo!(", "unimplemented!(
 /// for all that are not named.
 const LAYERS: &[(&str, &str)] = &[
     ("broker/src/", "main lib cli server"),
-    ("broker/core/node/src/", "lib profile node schemas working_memory"),
+    ("broker/core/node/src/", "lib profile node audit_trail schemas working_memory"),
     ("broker/core/cluster/src/", "lib tiering replica *"),
     ("broker/core/partition/src/", "lib * producer_memory remote fetch replication"),
     ("broker/foundation/runtime/src/", "lib telemetry *"),

@@ -57,6 +57,22 @@ impl Outbox {
     /// If there is no room, the principal with the most waiting bytes loses its newest events.
     pub(super) fn push(&mut self, event: Event, time_ms: i64) {
         let event = self.stamp(event, time_ms);
+        self.add(event);
+    }
+
+    /// Takes another node's events, unless this one is behind with its own.
+    pub(super) fn adopt(&mut self, events: &[String]) -> bool {
+        let waiting =
+            |json: &String| Some(Waiting { principal: Event::decode(json.as_bytes())?.principal, json: json.clone() });
+        let Some(events) = events.iter().map(waiting).collect::<Option<Vec<_>>>() else { return false };
+        let has_room = self.bytes < MAX_BYTES / 2;
+        if has_room {
+            events.into_iter().for_each(|event| self.add(event));
+        }
+        has_room
+    }
+
+    fn add(&mut self, event: Waiting) {
         self.bytes += event.json.len();
         *self.bytes_by_principal.entry(event.principal.clone()).or_default() += event.json.len();
         self.events.push_back(event);

@@ -47,6 +47,11 @@ fn size_warning(queue: &GroupQueue, limit: &str) -> String {
 }
 
 impl Admin {
+    /// Returns false also if the user may not see the group's configs.
+    pub async fn seems_paused(&self, name: &str) -> bool {
+        self.configs(&Resource::Group(name.to_owned())).await.is_ok_and(|all| value_of(&all, PAUSED) == Some(true))
+    }
+
     /// Plans the pause also if the queue seems paused: a broker may be behind, or may not have confirmed it yet.
     pub fn plan_pause<'a>(&'a self, name: &'a str) -> LocalBoxFuture<'a, Result<Plan>> {
         Box::pin(async move {

@@ -108,7 +108,8 @@ impl Connections {
         let open = admin.connections(&self.clients.typed()).await?;
         open.warnings.iter().for_each(|warning| warn(warning));
         self.args.finish(&open, || {
-            let headers = ["BROKER", "LISTENER", "ADDRESS", "PRINCIPAL", "CLIENT ID", "SOFTWARE", "VERSION", "AGE"];
+            let headers =
+                ["BROKER", "LISTENER", "ADDRESS", "PRINCIPAL", "CLIENT ID", "SOFTWARE", "VERSION", "AGE", "THROTTLED"];
             let mut table = Table::new(&headers);
             for it in &open.connections {
                 table.row(&[
@@ -120,6 +121,7 @@ impl Connections {
                     &optional(it.software.as_ref()),
                     &optional(it.software_version.as_ref()),
                     &age(it.age_ms.try_into().ok()),
+                    &optional((it.throttled_ms > 0).then(|| format!("{} ms", it.throttled_ms))),
                 ]);
             }
             table.or("No such connection.")

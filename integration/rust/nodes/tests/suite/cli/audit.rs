@@ -1,6 +1,7 @@
 //! The audit trail. `integration/run teams` tests who may read it.
 
-use goatq_integration::cluster::{Cluster, partition};
+use goatq_integration::cluster::{CLUSTER_ID, Cluster, create_topic, partition};
+use goatq_integration::node::free_ports;
 use serde_json::json;
 
 use super::*;
@@ -152,4 +153,30 @@ fn the_trail_needs_an_authorizer_and_begins_with_level_6() {
     cli.ok("cluster upgrade -y");
     cli.shows("audit", "updated feature");
     assert_eq!(column(&cli.events(""), "details"), json!(["level=6"]));
+}
+
+#[test]
+fn a_dedicated_controller_stores_its_changes_without_a_route_to_the_brokers() {
+    let [port] = free_ports(1).unwrap()[..] else { unreachable!() };
+    let voters = format!("controller.quorum.voters=1@127.0.0.1:{port}");
+    let id = format!("cluster.id={CLUSTER_ID}");
+    let shared = [&SECURED[..], &[&voters, &id]].concat();
+    let own = ["node.id=1", "process.roles=controller", "controller.listener.names=CONTROLLER,PLAINTEXT"];
+    let listener = format!("CONTROLLER://127.0.0.1:{port}");
+    let mut controller = Node::start_with_listener(Some(&listener), &[&shared[..], &own].concat()).unwrap();
+    // Its first listener would not take the controller's requests.
+    let own = [
+        "node.id=2",
+        "process.roles=broker",
+        "inter.broker.listener.name=INTERNAL",
+        "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,INTERNAL:PLAINTEXT,CONTROLLER:PLAINTEXT",
+    ];
+    let broker = Node::start_with_listener(Some("INTERNAL://127.0.0.1:0"), &[&shared[..], &own].concat()).unwrap();
+    let cli = Cli::of(&broker);
+    cli.ok("cluster wait");
+    assert_eq!(create_topic(&controller, "direct", 1, 1).unwrap().0, 0);
+    cli.shows("audit", "1 User:ANONYMOUS 127.0.0.1 created topic direct");
+    controller.kill().unwrap();
+    controller.restart().unwrap();
+    cli.shows("audit", "1 - - possible gap");
 }

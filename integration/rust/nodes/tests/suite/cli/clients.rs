@@ -30,7 +30,10 @@ fn top_names_a_throttled_client_and_its_topic() {
             })
         };
         let measured = ["--sort throttled", "--by topic,client-id", "--topic orders --by principal"].map(throttled);
+        let is_muted = |open: Value| open["connections"].as_array().unwrap().iter().any(|it| it["throttled_ms"] != 0);
+        let muted = wait_until("it is muted", || Ok(is_muted(cli.json("cluster connections")).then_some(())));
         is_done.store(true, Ordering::Relaxed);
+        muted.unwrap();
         measured.map(Result::unwrap)
     });
     let [clients, topics, principals] = measured.map(|mut top| top["rows"][0].take());

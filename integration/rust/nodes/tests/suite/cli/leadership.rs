@@ -91,7 +91,7 @@ fn the_only_replica_keeps_leading_and_the_command_says_so() {
     let root = secured.login("root", "secret");
     root.ok("topic create t");
     secured.add_user("app").fails("cluster maintenance 1", 4, "ACL on the cluster");
-    root.fails("cluster maintenance 1", 1, "such as t-0");
+    root.fails("cluster maintenance 1", 1, " t-0, because no other broker can");
     root.pipe("topic produce t", "still written");
     root.fails("cluster config set balancer.maintenance=one", 1, "broker ids");
 }
@@ -128,8 +128,10 @@ fn repair_mode_reorders_replicas_for_the_preferred_rack_and_moves_none() {
     cli.ok("cluster move t:1 --to 1,2");
     cli.ok("topic alter t -c preferred.leader.rack=rack-3");
     cli.ok("cluster config set balancer.mode=repair");
+    // Broker 3 may have led since the creation.
+    wait_until("the order", || Ok((field(&cli, "t", "replicas")[0] == json!([3, 1])).then_some(()))).unwrap();
     wait_until("the leader", || Ok((field(&cli, "t", "leader")[0] == 3).then_some(()))).unwrap();
-    assert_eq!(field(&cli, "t", "replicas"), [json!([3, 1]), json!([1, 2])]);
+    assert_eq!(field(&cli, "t", "replicas")[1], json!([1, 2]));
     cli.shows("cluster doctor", "outside their topic's preferred.leader.rack: t-1 ");
 }
 

@@ -80,6 +80,7 @@ fn running_jobs_finish_and_a_waiting_worker_gets_the_next_at_the_resume() {
         [&json!(true), &json!(1), &json!(0)]
     );
     cli.shows("queue list", "Paused: workers");
+    assert!(cli.both("group describe workers").1.contains("queue workers is paused"));
     cli.shows("cluster doctor", "queues are paused: workers");
     cli.ok("cluster wait --healthy");
     assert_eq!(gauge(), Some(1.0));
