@@ -242,3 +242,9 @@ test("a reset does not bring a deleted group back", async () => {
   const body = { offsets: { swap: { 0: 0 } } };
   assert.equal((await node.callAs("admin", "POST", "group/reset?name=gone&shown=group/-/gone", body)).status, 404);
 });
+
+test("a broker's shorter retention is not said to stay in effect", async () => {
+  await node.call("PATCH", "configs?broker=1", { "log.retention.ms": "2d" });
+  const plan = await node.call("PATCH", "configs?cluster=true&dry_run=true", { "log.retention.ms": "3d" });
+  assert.match(plan.warnings[0], /keeps its own log.retention.ms, which applies only if it deletes no earlier/);
+});

@@ -16,11 +16,13 @@ const SUBJECT_OPERATIONS: [Operation; 7] = {
     [All, Read, Write, Delete, Describe, DescribeConfigs, AlterConfigs]
 };
 
+const PRINCIPAL_TYPES: [&str; 3] = ["User", "Role", "Group"];
+
 /// Completes `NAME` to `User:NAME`, and corrects the case of the types `User`, `Role` and `Group`.
 pub fn principal(text: &str) -> String {
     match text.split_once(':') {
         Some((kind, name)) if !kind.contains('=') => {
-            let known = ["User", "Role", "Group"].into_iter().find(|known| known.eq_ignore_ascii_case(kind));
+            let known = PRINCIPAL_TYPES.into_iter().find(|known| known.eq_ignore_ascii_case(kind));
             format!("{}:{name}", known.unwrap_or(kind))
         }
         _ => format!("User:{text}"),
@@ -30,6 +32,13 @@ pub fn principal(text: &str) -> String {
 /// Like [`principal`], but refuses a spelling that can never match.
 pub(crate) fn typed_principal(text: &str) -> Result<String> {
     let principal = principal(text);
+    let has_type = |part: &str| {
+        part.split_once(':')
+            .is_some_and(|(kind, _)| PRINCIPAL_TYPES.iter().any(|known| known.eq_ignore_ascii_case(kind)))
+    };
+    if text.trim().split([',', ';', ' ']).skip(1).any(has_type) || (is_list(text) && !text.contains(':')) {
+        return Err(invalid(format!("{text:?} looks like several principals; name each by itself")));
+    }
     if principal.split_once(':').is_none_or(|(kind, name)| has_spaces(kind) || has_spaces(name) || name.is_empty()) {
         return Err(invalid(format!("{principal:?} matches no principal; write User:NAME without spaces around it")));
     }
@@ -37,6 +46,16 @@ pub(crate) fn typed_principal(text: &str) -> Result<String> {
         return Err(invalid(format!("{principal} matches no principal; for everyone, write User:*")));
     }
     Ok(principal)
+}
+
+/// The name in a certificate has commas too.
+fn is_list(name: &str) -> bool {
+    name.contains([',', ';']) && !name.contains('=')
+}
+
+/// Warns of a name that is valid, but reads like a list.
+pub(super) fn one_name(name: &str) -> Option<String> {
+    is_list(name).then(|| format!("{name:?} is one name, and not a list. To mean several, name each by itself."))
 }
 
 fn has_spaces(text: &str) -> bool {
@@ -49,6 +68,7 @@ impl Plan {
         let mut plan = Self::default();
         for acl in &mut acls {
             acl.principal = typed_principal(&acl.principal)?;
+            plan.warnings.extend([&acl.principal, &acl.resource_name].into_iter().filter_map(|name| one_name(name)));
             check(acl)?;
             plan.changes.push(format!("Create an ACL to {acl}."));
         }

@@ -191,13 +191,22 @@ impl Admin {
             if broker.fenced { None } else { figure(self.configs(&Resource::Broker(broker.id))).await }
         };
         let all = join_all(brokers.iter().map(describe)).await;
+        let is_retention_shared = self.shares_retention().await;
         for (Broker { id, .. }, entries) in brokers.iter().zip(&all) {
             let Some(entries) = entries else {
                 warnings.push(format!("Broker {id} does not respond. If it has a value of its own, it keeps that."));
                 continue;
             };
             let own = entries.iter().filter(|entry| entry.source == "broker" && changes.contains_key(&entry.name));
-            warnings.extend(own.map(|entry| format!("Broker {id} keeps its own {}.", entry.name)));
+            warnings.extend(own.map(|ConfigEntry { name, .. }| {
+                let is_shared = is_retention_shared && deleting_defaults(changes, true).any(|key| key == *name);
+                let condition = match name == UNDELETE_PERIOD {
+                    true => ", and the longest of all brokers applies",
+                    false if is_shared => ", which applies only if it deletes no earlier than the cluster's",
+                    false => "",
+                };
+                format!("Broker {id} keeps its own {name}{condition}.")
+            }));
         }
         for (key, value) in changes.iter().filter_map(|(key, value)| Some((key, value.as_ref()?))) {
             let is_replaced =
@@ -224,7 +233,7 @@ impl Admin {
         if keys.is_empty() {
             return warnings;
         }
-        if figure(self.format_levels()).await.is_some_and(|(level, _)| level >= Gate::DerivedDefaults.level()) {
+        if self.shares_retention().await {
             let ignored = |key| format!("Broker {id} ignores a {key} that deletes earlier than the cluster's.");
             warnings.extend(keys.iter().map(ignored));
         } else {
@@ -232,6 +241,11 @@ impl Admin {
             warnings.extend(default_losses(&format!("On broker {id}, every topic"), &current, changes));
         }
         warnings
+    }
+
+    /// Returns whether a broker ignores a retention of its own that deletes earlier than the cluster's.
+    async fn shares_retention(&self) -> bool {
+        figure(self.format_levels()).await.is_some_and(|(level, _)| level >= Gate::DerivedDefaults.level())
     }
 
     /// Asks up to three brokers, and takes the first response.

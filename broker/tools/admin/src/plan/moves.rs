@@ -104,7 +104,7 @@ impl Admin {
         }));
         if let Some(factor) = shrinking.keys().next_back()
             && let Ok(configs) = self.configs(&Resource::Topic(topic.to_owned())).await
-            && let minimum = min_in_sync(&configs, *factor)
+            && let minimum = min_in_sync(&configs, *factor).min(*factor)
             && minimum > to
         {
             let copies = count(to, "replica");

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use goatq_auth::authorizer::can_be_member;
 
+use super::acls::one_name;
 use super::{Plan, Step, figure, invalid, typed_principal};
 use crate::acls::Acl;
 use crate::queue_setup::configs::{if_allowed, if_found};
@@ -21,12 +22,6 @@ pub(super) fn typed_role(text: &str) -> Result<&str> {
 
 fn typed_members(typed: &[String]) -> Result<BTreeSet<String>> {
     let member = |text: &String| {
-        // The name in a certificate has commas too.
-        if text.contains(',') && !text.contains('=') && !text.split(',').next().is_some_and(|it| it.contains(':')) {
-            return Err(invalid(format!(
-                "{text:?} looks like several members; name each by itself, or write User:{text}"
-            )));
-        }
         let member = typed_principal(text)?;
         if !can_be_member(&member) {
             return Err(invalid(format!("{member} cannot be a member; write one User:NAME or one Group:NAME")));
@@ -41,6 +36,7 @@ pub(super) fn add_members(plan: &mut Plan, role: &Role, typed: &[String]) -> Res
     let mut added = Vec::new();
     for member in typed_members(typed)?.into_iter().filter(|member| !role.members.contains(member)) {
         plan.changes.push(format!("Add {member} to role {}.", role.name));
+        plan.warnings.extend(one_name(&member));
         plan.warnings.extend(role.denials().map(|acl| format!("This binds {member} by the ACL to {acl}.")));
         added.push(Acl::membership(&role.name, &member)?);
     }

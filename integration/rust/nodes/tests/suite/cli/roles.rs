@@ -73,7 +73,13 @@ fn a_member_is_one_user_or_group() {
         assert!(refusal(&node, member, "*").contains("one User:NAME"));
     }
     assert!(refusal(&node, "User:ada", "10.0.0.1").contains("from the host *"));
-    cli.fails("role add r ada,bob", 1, "looks like several members");
+    for line in ["role add r @ --dry-run", "acl create --deny-principal @ --operation read --topic t --dry-run"] {
+        for list in ["ada,bob", "User:ada,User:bob", "ada;group:g"] {
+            cli.fails(&line.replace('@', list), 1, "looks like several principals");
+        }
+        assert!(cli.both(&line.replace('@', "User:ada,bob")).1.contains("is one name, and not a list"));
+        assert!(!cli.both(&line.replace('@', "CN=ada,OU=shop")).1.contains("not a list"));
+    }
     cli.fails("role remove r ada --yes", 5, "no members and no ACLs");
     assert_eq!(cli.json("role list"), json!([]));
 }
