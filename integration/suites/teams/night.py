@@ -39,7 +39,9 @@ def produce(login: Login, topic: str, values: list[str]) -> None:
 
 def counter(cluster: Cluster, series: str) -> int:
     texts = (node.get("/metrics") for node in cluster.nodes.values())
-    return sum(int(value) for text in texts for value in re.findall(rf"^{re.escape(series)} (\d+)$", text, re.M))
+    return sum(
+        int(value) for text in texts for value in re.findall(rf"^{re.escape(series)} (\d+)$", text, re.MULTILINE)
+    )
 
 
 def test_consumers_stay_in_their_racks_and_the_counters_agree(
@@ -59,7 +61,7 @@ def test_consumers_stay_in_their_racks_and_the_counters_agree(
         consumers = []
         for number, client in enumerate(CLIENTS, 1):
             login = replace(bob, librdkafka=bob.librdkafka | {"client.rack": f"zone-{number}"})
-            options = {"client": client, "topic": topic, "group": f"shop-{client}", "protocol": "range"}
+            options: dict[str, Any] = {"client": client, "topic": topic, "group": f"shop-{client}", "protocol": "range"}
             consumers.append(running.enter_context(StockConsumer(session_folder, login, f"rack-{client}", **options)))
         # The first round is a backlog, and the second reaches consumers that wait.
         for rounds in [1, 2]:
@@ -101,7 +103,9 @@ def twenty_producers(members: dict[str, Login], topic: str) -> Iterator[None]:
 
 def name_the_flood(cluster: Cluster, admin: Login, members: dict[str, Login]) -> None:
     with twenty_producers(members, "shop-orders"):
-        until("all producers write", lambda: len(admin.result("cluster", "top", "--topic", "shop-orders")["rows"]) == 20)
+        until(
+            "all producers write", lambda: len(admin.result("cluster", "top", "--topic", "shop-orders")["rows"]) == 20
+        )
         first, second, *_ = follow(admin, "cluster top --topic shop-orders")["rows"]
         assert (first["principal"], first["client_id"], first["address"]) == ("User:bob", "checkout-13", "127.0.0.1")
         assert first["bytes_in"] > 20 * second["bytes_in"]
@@ -126,7 +130,7 @@ def skip_a_record(ada: Login, folder: Path) -> None:
         return ada.result("group", "describe", group) if is_known else {"members": [], "offsets": []}
 
     with ExitStack() as running:
-        options = {"topic": topic, "group": group, "protocol": "range"}
+        options: dict[str, Any] = {"topic": topic, "group": group, "protocol": "range"}
         consumers = [running.enter_context(StockConsumer(folder, ada, it, client=it, **options)) for it in CLIENTS]
         until("each has a partition", lambda: sum(topic in it["assignment"] for it in described()["members"]) == 3)
         produce(ada, topic, ["first", POISON, "third"])
@@ -198,4 +202,4 @@ def test_the_night(cluster: Cluster, members: dict[str, Login], session_folder: 
         r"User:ada altered config Group:payments-payouts queue.paused: true -> ",
         rf"^{killed}  possible gap",
     ]:
-        assert re.search(pattern, text, re.M), f"{pattern}\n{text}"
+        assert re.search(pattern, text, re.MULTILINE), f"{pattern}\n{text}"

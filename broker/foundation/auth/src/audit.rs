@@ -170,8 +170,8 @@ impl AuditLog {
             info,
             actor,
             actor.principal,
-            resource = bounded(&resource),
-            details = optional(&details),
+            resource = bounded(resource),
+            details = optional(details),
             "{action}"
         );
     }

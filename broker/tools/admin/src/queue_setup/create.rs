@@ -51,6 +51,12 @@ pub enum Creation {
     },
 }
 
+async fn refuse_mirrored(admin: &Admin, topic: &str) -> Result<(), AdminError> {
+    let Some(note) = admin.mirrored_topic_notes(topic).await.pop() else { return Ok(()) };
+    let message = format!("topic {topic} cannot become a queue's topic here. {}", note.trim_end_matches('.'));
+    Err(AdminError::new(ErrorKind::Conflict, message))
+}
+
 impl NewQueue {
     fn topic(&self) -> &str {
         self.topic.as_ref().unwrap_or(&self.queue)
@@ -77,13 +83,8 @@ impl NewQueue {
             if (is_unregistered || !settings.topics.is_empty()) && !has_lost_topic {
                 return self.report_existing(&settings);
             }
-            if topic_configs.is_some()
-                && !is_enabled
-                && let Some(note) = admin.mirrored_topic_notes(topic).await.pop()
-            {
-                let message =
-                    format!("topic {topic} cannot become a queue's topic here. {}", note.trim_end_matches('.'));
-                return Err(AdminError::new(ErrorKind::Conflict, message).into());
+            if topic_configs.is_some() && !is_enabled {
+                refuse_mirrored(admin, topic).await?;
             }
             let mut changes =
                 if has_lost_topic { Changes::new() } else { self.defaults(admin, &stored, registers).await? };

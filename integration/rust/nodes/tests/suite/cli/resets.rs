@@ -41,7 +41,7 @@ fn stuck_consumer(node: &Node, cli: &Cli, protocol: &str) -> BaseConsumer {
     consumer.subscribe(&["skip"]).unwrap();
     let mut read = (0..3).map(|_| client::next(&consumer).unwrap());
     consumer.commit_message(&read.next().unwrap(), CommitMode::Sync).unwrap();
-    assert_eq!(read.last().unwrap().offset(), 2);
+    assert_eq!(Vec::from_iter(read.map(|record| record.offset())), [1, 2]);
     consumer
 }
 

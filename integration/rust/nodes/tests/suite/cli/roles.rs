@@ -73,9 +73,10 @@ fn a_member_is_one_user_or_group() {
         assert!(refusal(&node, member, "*").contains("one User:NAME"));
     }
     assert!(refusal(&node, "User:ada", "10.0.0.1").contains("from the host *"));
-    for line in ["role add r @ --dry-run", "acl create --deny-principal @ --operation read --topic t --dry-run"] {
+    let deny = "acl create --deny-principal @ --operation read --topic t --dry-run";
+    for (line, code) in [("role add r @ --dry-run", 1), (deny, 2)] {
         for list in ["ada,bob", "User:ada,User:bob", "ada;group:g"] {
-            cli.fails(&line.replace('@', list), 1, "looks like several principals");
+            cli.fails(&line.replace('@', list), code, "looks like several principals");
         }
         assert!(cli.both(&line.replace('@', "User:ada,bob")).1.contains("is one name, and not a list"));
         assert!(!cli.both(&line.replace('@', "CN=ada,OU=shop")).1.contains("not a list"));
