@@ -23,10 +23,15 @@ export function toFailure(error: unknown): Failure {
 export const url = (path: string, query: Record<string, string>) =>
   `${path}${path.includes("?") ? "&" : "?"}${new URLSearchParams(query)}`;
 
+/** The principal that this tab shows. Tabs share a cookie, so another one may have logged in as someone else. */
+let principal = "";
+
+export const showsPrincipal = (shown: string | null) => (principal = shown ?? "");
+
 export async function call<T>(method: string, path: string, body?: unknown, signal?: AbortSignal): Promise<T> {
   let response: Response, result: unknown;
   try {
-    const headers = { "Content-Type": "application/json" };
+    const headers = { "Content-Type": "application/json", "Goatq-Principal": encodeURIComponent(principal) };
     response = await fetch(`api/v1/${path}`, { method, headers, body: JSON.stringify(body), signal });
     result = await response.json();
   } catch {

@@ -5,7 +5,7 @@ import "./styles/layout.css";
 import "./styles/components.css";
 import { type FunctionComponent, render } from "preact";
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
-import { useQuery } from "./api";
+import { showsPrincipal, useQuery } from "./api";
 import { Empty, ErrorState, IsCurrent, Loading, Page } from "./components/layout";
 import { applyTheme, Sidebar } from "./components/sidebar";
 import { Toast } from "./components/toast";
@@ -105,6 +105,7 @@ function App() {
   const { data: session, error } = useQuery<Session>("session");
   const wasLoggedIn = useRef(false);
   wasLoggedIn.current ||= Boolean(session?.principal);
+  showsPrincipal(session?.principal ?? null);
   if (!session) return error ? <ErrorState error={error} /> : <Loading />;
   return session.principal === null ? (
     <Login session={session} hasEnded={wasLoggedIn.current} />

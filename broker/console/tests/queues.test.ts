@@ -165,6 +165,8 @@ test("a change that would remove jobs asks first", async () => {
   await tab.see("This change filters out or expires 3 of the 3 jobs");
   await tab.fill({ "Time to live": "", "Most deliveries": "", Backoff: "250" });
   await tab.press("Save");
+  await tab.see("This removes share.delivery.count.limit.");
+  await tab.press("Confirm");
   await tab.row("queue.retry.backoff.ms250").waitFor();
   assert.equal(await tab.row("share.delivery.count.limit").count(), 0);
   await hasDepth(3);

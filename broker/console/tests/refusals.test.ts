@@ -248,3 +248,45 @@ test("a broker's shorter retention is not said to stay in effect", async () => {
   const plan = await node.call("PATCH", "configs?cluster=true&dry_run=true", { "log.retention.ms": "3d" });
   assert.match(plan.warnings[0], /keeps its own log.retention.ms, which applies only if it deletes no earlier/);
 });
+
+test("a held Enter key does not confirm a warning", async () => {
+  await tab.go("topic?name=swap&tab=configs");
+  await tab.press("Edit", /^cleanup\.policy/);
+  await tab.fill({ Value: "compact" });
+  await tab.page.keyboard.down("Enter");
+  await tab.see("Compaction removes all records");
+  const calls: string[] = [];
+  tab.page.on("request", (request) => calls.push(request.method()));
+  await tab.page.keyboard.down("Enter");
+  await tab.page.keyboard.up("Enter");
+  await tab.press("Cancel");
+  assert.ok(!calls.includes("PATCH"));
+});
+
+test("a team and a new role say that their role exists", async () => {
+  await node.call("POST", "role/members?name=readers", ["mallory"]);
+  await node.call("POST", "acls", [{ ...allow("", "read", "swap"), principal: "Role:readers" }]);
+  const plan = await node.call("POST", "teams?dry_run=true", { name: "readers", prefix: "rd.", members: ["guest"] });
+  assert.match(plan.warnings.join(), /get these rights too: User:mallory.*also get its 1 other ACL/);
+  await tab.go("roles");
+  await tab.press("Create role");
+  await tab.fill({ Name: "readers", Members: "guest" });
+  await tab.press("Preview");
+  await tab.see("Role readers exists already");
+  await tab.press("Cancel");
+});
+
+test("a tab does not act as the user whom another tab has logged in", async () => {
+  const guest = await Tab.open(browser, node);
+  await guest.logIn("guest");
+  await guest.follow("Topics");
+  await guest.press("Create topic");
+  await guest.fill({ Name: "twotabs" });
+  // The page must not notice by itself first.
+  await guest.page.route("**/api/v1/session", () => undefined);
+  await guest.page.context().addCookies(await tab.page.context().cookies());
+  await primary(guest).click();
+  await guest.see("has logged in as another user");
+  assert.equal((await node.callAs("admin", "GET", "topic?name=twotabs")).status, 404);
+  await guest.page.close();
+});

@@ -31,6 +31,7 @@ use goatq_api::relay::{Channel, Relay, User};
 use goatq_auth::users::Identity;
 use goatq_cluster::inter_broker::InterBrokerClient;
 use goatq_config::http::HttpConfig;
+use percent_encoding::percent_decode;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
@@ -65,6 +66,9 @@ const FILES: [(&str, &str, &str); 4] = [
     ("/console.css", "text/css; charset=utf-8", include_str!("../../console/dist/console.css")),
     ("/console.js", "text/javascript; charset=utf-8", include_str!("../../console/dist/console.js")),
 ];
+
+/// The header in which a page names the principal that it shows.
+const SHOWN_PRINCIPAL: &str = "goatq-principal";
 
 const RESPONSE_HEADERS: [(&str, &str); 6] = [
     ("content-security-policy", "default-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'"),
@@ -126,6 +130,14 @@ impl Console {
     async fn admit(&self, visitor: &Visitor<'_>, route: &str, request: &Parts, body: Body) -> Result<Call> {
         let kind = if route.starts_with("records") { "records" } else { "other" };
         let Identity { principal, groups, .. } = visitor.identify().await?;
+        if let Some(shown) = request.headers.get(SHOWN_PRINCIPAL).filter(|shown| !shown.is_empty())
+            && !percent_decode(shown.as_bytes()).eq(principal.bytes())
+        {
+            return Err(HttpError::new(
+                ErrorKind::Unauthenticated,
+                "this browser has logged in as another user meanwhile",
+            ));
+        }
         let channel = Channel { principal, kind };
         let node = visitor.node.clone();
         let relay = self.relay.clone();

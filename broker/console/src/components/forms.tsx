@@ -218,6 +218,11 @@ export function Form({ button, destructive, standalone, submit, refusal, isLoadi
   return (
     <form
       class="stack"
+      onKeyDown={(event) => {
+        // A key that is held down would confirm a preview before anyone could read it.
+        if (event.key === "Enter" && event.repeat && !(event.target instanceof HTMLTextAreaElement))
+          event.preventDefault();
+      }}
       onSubmit={(event) => {
         event.preventDefault();
         if (!state.busy) void run(event.currentTarget);

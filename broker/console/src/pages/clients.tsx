@@ -107,7 +107,10 @@ export function Clients({ tab = "traffic", query }: { tab?: string; query: URLSe
   );
   const View = isTraffic ? Traffic : Connections;
   return (
-    <Page title="Clients" note="Who is doing what on all brokers. The traffic between nodes is left out.">
+    <Page
+      title="Clients"
+      note="Who is doing what on all brokers. Of the traffic between nodes, only their logins count."
+    >
       <nav class="tabs" aria-label="Clients">
         {Object.entries(TABS).map(([key, label]) => (
           <a key={key} href={url("#/clients", { tab: key })} aria-current={key === tab ? "page" : undefined}>

@@ -22,9 +22,11 @@ const Name = () => (
 );
 
 /** Without `role`, the form asks for its name. The first member creates a role. */
-function AddMembers({ role }: { role?: string }) {
+function AddMembers({ role, existing = [] }: { role?: string; existing?: Role[] }) {
   const request = (field: Fields) => {
     const name = role ?? field("name").trim();
+    if (existing.some((it) => it.name === name.replace(/^role:/i, "")))
+      throw new Error(`Role ${name} exists already. Add members on its page, which shows the rights that they get.`);
     const path = url("role/members", { name });
     return { method: "POST", path, body: lines(field("members")), done: `Added members to role ${name}.` };
   };
@@ -64,7 +66,7 @@ export function Roles() {
   if (query.error?.code === "SECURITY_DISABLED") return <AuthorizationOff title="Roles" />;
   const buttons = (
     <>
-      <AddMembers />
+      <AddMembers existing={query.data} />
       <OnboardTeam />
     </>
   );

@@ -109,13 +109,24 @@ impl Admin {
         let mut added = Vec::from_iter(acls.iter().filter(|acl| !role.acls.contains(acl)).cloned());
         plan.changes.extend(added.iter().map(|acl| format!("Create an ACL to {acl}.")));
         if !added.is_empty() {
+            if !role.members.is_empty() {
+                let members = count(role.members.len(), "member");
+                let first = Vec::from_iter(role.members.iter().take(20).map(String::as_str)).join(", ");
+                plan.warnings.push(format!("Role {name} has {members} already, who get these rights too: {first}."));
+            }
             let topics = figure(self.topics(None)).await.unwrap_or_default();
             let existing = topics.iter().filter(|topic| topic.name.starts_with(prefix)).count();
             if existing > 0 {
                 plan.warnings.push(format!("The team gets all rights on {}.", count(existing, "existing topic")));
             }
         }
-        added.extend(add_members(&mut plan, &role, &team.members)?);
+        let others = role.acls.iter().filter(|acl| acl.permission == Permission::Allow && !acls.contains(acl)).count();
+        let joining = add_members(&mut plan, &role, &team.members)?;
+        if others > 0 && !joining.is_empty() {
+            plan.warnings
+                .push(format!("Role {name} exists, so new members also get its {}.", count(others, "other ACL")));
+        }
+        added.extend(joining);
         self.plan_creation(&mut plan, added).await;
         Ok((plan, acls))
     }
