@@ -1,4 +1,5 @@
 import { useContext } from "preact/hooks";
+import { Fragment } from "preact";
 import { url, useQuery } from "../api";
 import { Configs } from "../components/configs";
 import { Action, Field, type Fields, Form, PlannedForm, type Send, Shown } from "../components/forms";
@@ -140,12 +141,9 @@ export function TopicPage({
                 ))}
               </nav>
               {tab === "messages" && (
-                <Messages
-                  key={`${topic.id} ${address}`}
-                  address={address}
-                  topic={name}
-                  partitions={topic.partitions.length}
-                />
+                <Fragment key={topic.id}>
+                  <Messages key={address} address={address} topic={name} partitions={topic.partitions.length} />
+                </Fragment>
               )}
               {tab === "partitions" && <Partitions topic={topic} />}
               {tab === "groups" && <GroupTable topic={name} />}
