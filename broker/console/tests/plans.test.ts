@@ -34,6 +34,8 @@ after(async () => {
   await browser.close();
 });
 
+const UNCLEAN = "unclean.leader.election.enable";
+
 type Case = [command: string[], method: string, path: string, body: unknown, expected: RegExp];
 
 const topicConfig = (key: string, value: string, expected: RegExp): Case => [
@@ -41,6 +43,13 @@ const topicConfig = (key: string, value: string, expected: RegExp): Case => [
   "PATCH",
   "configs?topic=orders",
   { [key]: value },
+  expected,
+];
+const grow = (name: string, partitions: number, expected: RegExp): Case => [
+  ["topic", "alter", name, "--partitions", String(partitions)],
+  "PATCH",
+  `topic?name=${name}`,
+  { partitions },
   expected,
 ];
 const move = (replicas: number[], expected: RegExp): Case => [
@@ -82,6 +91,18 @@ const CASES: Case[] = [
   topicConfig("retention.ms", "soon", /^refused.*expected a duration/),
   topicConfig("retention.bytes", "1.5GiB", /to 1610612736/),
   topicConfig("cleanup.policy", "compact", /all records of topic orders but the latest of each key/),
+  topicConfig(UNCLEAN, "true", /Topic orders loses acknowledged records when an out-of-sync replica/),
+  topicConfig(UNCLEAN, "false", /"warnings":\[\]/),
+  [
+    ["cluster", "config", "set", `${UNCLEAN}=true`],
+    "PATCH",
+    "configs?cluster=true",
+    { [UNCLEAN]: "true" },
+    /Every topic without a value of its own loses acknowledged records/,
+  ],
+  grow("orders", 3, /Add 2 partitions to topic orders."\],"warnings":\[\]/),
+  grow("uneven", 4, /gets 1 replica, like partition 0. Others have 3/),
+  grow("uneven", 1, /^refused.*2 partition/),
   topicConfig("no.such.key", "1", /^refused.*no\.such\.key/),
   [
     ["cluster", "config", "set", "log.retention.ms=1h"],
@@ -132,6 +153,9 @@ const CASES: Case[] = [
 ];
 
 test("a command and its route give the same plan and warnings, or the same refusal", async () => {
+  await node.call("POST", "topics", { name: "uneven", partitions: 2, replication_factor: 3 });
+  await node.call("POST", "reassignments?topic=uneven", { partition: 0, replicas: [1] });
+  await eventually(async () => assert.deepEqual((await partitionOf("uneven")).replicas, [1]));
   await node.call("POST", "role/members?name=contractors", ["eve"]);
   await node.call("POST", "acls", [ROLE_ACL]);
   for (const [words, method, path, body, expected] of CASES) {

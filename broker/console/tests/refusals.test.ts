@@ -290,3 +290,29 @@ test("a tab does not act as the user whom another tab has logged in", async () =
   assert.equal((await node.callAs("admin", "GET", "topic?name=twotabs")).status, 404);
   await guest.page.close();
 });
+
+test("a queue's new topic says how many of its records become jobs", async () => {
+  await node.call("POST", "topics", { name: "backlog" });
+  await produce("backlog");
+  await node.call("POST", "queues", { name: "widened" });
+  const { question } = await node.call("PATCH", "queue?name=widened", {
+    configs: { "queue.topics": "widened,backlog" },
+  });
+  assert.match(question, /^Topic backlog has up to 1 record already, which can become jobs/);
+});
+
+test("a dialog renews its preview after a failure", async () => {
+  await produce("widened");
+  await eventually(async () => assert.equal((await node.call("GET", "queue?name=widened")).depth, 1));
+  await tab.go("queue?name=widened");
+  await tab.press("Purge");
+  await tab.see("1 waiting job now");
+  // The node purges, but its response is lost.
+  const isPurge = ({ pathname, search }: URL) => pathname.endsWith("queue/purge") && !search.includes("dry_run");
+  await tab.page.route(isPurge, (route) => route.fetch().then(() => route.abort()));
+  await primary(tab).click();
+  await tab.page.locator("dialog", { hasText: "1 waiting job now" }).waitFor({ state: "hidden" });
+  assert.ok(await primary(tab).isVisible());
+  await tab.page.unrouteAll();
+  await tab.press("Cancel");
+});

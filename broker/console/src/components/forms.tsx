@@ -328,7 +328,11 @@ export function PlannedForm({ button, destructive, request, known, alwaysAsks, c
       setShown(plan);
       return null;
     }
-    const result = await send<never>(planned.method, planned.path, planned.body);
+    const result = await send<never>(planned.method, planned.path, planned.body).catch(async (error: unknown) => {
+      // A part may have been applied.
+      if (known) setShown(await planOf({ ...known, path: bind(known.path) }).catch(() => undefined));
+      throw error;
+    });
     planned.after?.();
     return typeof planned.done === "string" ? planned.done : planned.done(result);
   };

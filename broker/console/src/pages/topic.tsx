@@ -2,7 +2,7 @@ import { useContext } from "preact/hooks";
 import { Fragment } from "preact";
 import { url, useQuery } from "../api";
 import { Configs } from "../components/configs";
-import { Action, Field, type Fields, Form, PlannedForm, type Send, Shown } from "../components/forms";
+import { Action, Field, type Fields, PlannedForm, Shown } from "../components/forms";
 import { Badge, Card, IsCurrent, Loaded, Page } from "../components/layout";
 import { MirrorNotes, useMirrorNotes } from "../components/mirrored";
 import { actions, number, Table, text } from "../components/table";
@@ -18,10 +18,12 @@ const TABS = { messages: "Messages", partitions: "Partitions", groups: "Consumer
 
 function TopicActions({ topic: { name, partitions } }: { topic: Topic }) {
   const isMirrored = !!useMirrorNotes("topic", name)?.length;
-  const grow = async (field: Fields, send: Send) => {
-    await send("PATCH", url("topic", { name }), { partitions: Number(field("total")) });
-    return `Added partitions to ${name}.`;
-  };
+  const grow = (field: Fields) => ({
+    method: "PATCH",
+    path: url("topic", { name }),
+    body: { partitions: Number(field("total")) },
+    done: `Added partitions to ${name}.`,
+  });
   const deletion = { method: "DELETE", path: url("topic", { name }) };
   const remove = (field: Fields) => {
     if (field("name").trim() !== name) throw new Error(`Type ${name} to confirm.`);
@@ -38,7 +40,7 @@ function TopicActions({ topic: { name, partitions } }: { topic: Topic }) {
       </Action>
       {!isMirrored && (
         <Action label="Add partitions" needs={[right("alter", "topic", name)]}>
-          <Form button="Add" submit={grow}>
+          <PlannedForm button="Add" request={grow}>
             <p>
               The topic has {plural(partitions.length, "partition")}. Adding more changes which partition a key maps to,
               and cannot be undone.
@@ -46,7 +48,7 @@ function TopicActions({ topic: { name, partitions } }: { topic: Topic }) {
             <Field label="New total">
               <input name="total" type="number" min={partitions.length + 1} required />
             </Field>
-          </Form>
+          </PlannedForm>
         </Action>
       )}
       {!isMirrored && <Produce topic={name} partitions={partitions.length} />}

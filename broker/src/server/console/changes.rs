@@ -17,6 +17,12 @@ pub(super) const DRY_RUN: &str = "dry_run";
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
+struct PartitionCount {
+    partitions: i32,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
 struct Undelete {
     name: String,
     #[serde(default)]
@@ -39,7 +45,7 @@ pub(super) fn check_dry_run(method: &str, route: &str, call: &Call) -> Result<()
     }
     let has_plan = matches!(
         (method, route),
-        ("PATCH", "configs")
+        ("PATCH", "configs" | "topic")
             | ("POST", "queue/pause" | "queue/resume" | "queue/purge")
             | ("POST", "topics" | "deleted-topic/undelete" | "reassignments" | "acls" | "role/members" | "teams")
             | ("DELETE", "topic" | "group" | "reassignments" | "acls" | "user" | "role" | "role/members")
@@ -74,6 +80,14 @@ pub(super) async fn create_topic(call: &Call) -> Result<Response> {
         return preview(format!("Create topic {}.", topic.name), warnings);
     }
     json(call.admin.create_topic(&topic).await)
+}
+
+pub(super) async fn add_partitions(call: &Call) -> Result<Response> {
+    let (name, total) = (call.parameter("name")?, call.body::<PartitionCount>()?.partitions);
+    if call.flag(DRY_RUN)? {
+        return json(call.admin.plan_partitions(name, total).await);
+    }
+    json(call.admin.add_partitions(name, total).await)
 }
 
 pub(super) async fn delete_topic(call: &Call) -> Result<Response> {

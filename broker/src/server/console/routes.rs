@@ -27,12 +27,6 @@ const REJOIN_WAIT: Duration = Duration::from_secs(20);
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct PartitionCount {
-    partitions: i32,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
 struct Reset {
     #[serde(default)]
     topics: Vec<TopicSelection>,
@@ -79,7 +73,7 @@ pub(super) async fn dispatch(method: &str, route: &str, call: &Call) -> Result<R
         ("GET", "record-counts") => json(admin.record_counts().await),
         ("POST", "topics") => changes::create_topic(call).await,
         ("GET", "topic") => json(admin.describe_topic(name()?).await),
-        ("PATCH", "topic") => json(admin.add_partitions(name()?, call.body::<PartitionCount>()?.partitions).await),
+        ("PATCH", "topic") => changes::add_partitions(call).await,
         ("DELETE", "topic") => changes::delete_topic(call).await,
         ("GET", "deleted-topics") => json(Ok(admin.summarize_deleted(admin.deleted_topics().await?).await)),
         ("POST", "deleted-topic/undelete") => changes::undelete_topic(call, topic_id(call)?).await,

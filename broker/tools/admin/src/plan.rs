@@ -6,6 +6,7 @@
 mod acls;
 pub mod configs;
 mod deletions;
+mod growth;
 mod guardrails;
 mod mirrored;
 mod moves;
@@ -49,6 +50,7 @@ pub struct Plan {
 #[derive(Debug)]
 enum Step {
     Configure(Resource, Changes),
+    AddPartitions(String, i32),
     /// `None` cancels a partition's move.
     Reassign(String, Vec<(i32, Option<Vec<i32>>)>),
     CreateAcls(Vec<Acl>),
@@ -73,6 +75,7 @@ impl Plan {
         for (index, step) in self.steps.iter().enumerate() {
             let applied = match step {
                 Step::Configure(resource, changes) => admin.alter_configs(resource, changes).await,
+                Step::AddPartitions(topic, total) => admin.add_partitions(topic, *total).await,
                 Step::Reassign(topic, targets) => admin.reassign(topic, targets).await,
                 Step::CreateAcls(acls) => admin.create_acls(acls).await,
                 Step::DeleteAcls(acls) => admin.delete_acls(acls).await,

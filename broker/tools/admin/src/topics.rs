@@ -357,8 +357,12 @@ impl Admin {
 
     /// Raises the partition count to `total`.
     pub async fn add_partitions(&self, name: &str, total: i32) -> Result<()> {
+        self.create_partitions(name, total, false).await
+    }
+
+    pub(crate) async fn create_partitions(&self, name: &str, total: i32, validate_only: bool) -> Result<()> {
         let topics = vec![CreatePartitionsTopic { name: name.into(), count: total, assignments: None }];
-        let request = CreatePartitionsRequest { topics, timeout_ms: TIMEOUT_MS, validate_only: false };
+        let request = CreatePartitionsRequest { topics, timeout_ms: TIMEOUT_MS, validate_only };
         self.call(Target::Any, &request, 3, |response| {
             let result = single(response.results)?;
             check(result.error_code, result.error_message.as_deref())

@@ -14,10 +14,11 @@ use crate::configs::{ConfigEntry, Resource, topic_default, value_of};
 use crate::offsets::{Located, Position};
 use crate::queue_setup::configs::{Changes, QUEUE_ENABLE, overrides};
 use crate::topics::Topic;
-use crate::{Admin, Result, queues, size};
+use crate::{Admin, Result, count, queues, size};
 
 /// The topic configs that delete records. The broker's keys have the prefix `log.`.
 const DELETING: [&str; 3] = ["retention.ms", "retention.bytes", "cleanup.policy"];
+const UNCLEAN: &str = "unclean.leader.election.enable";
 const UNDELETE_PERIOD: &str = "deleted.topic.retention.ms";
 /// A retention below this is more likely a number without its unit.
 const SHORT_RETENTION_MS: i64 = 1_000;
@@ -87,6 +88,7 @@ impl Admin {
             if let Resource::Topic(name) = &resource {
                 plan.warnings.extend(self.undone_configs(name, &changes).await);
             }
+            plan.warnings.extend(self.unclean_warning(&resource, topic.as_ref(), &changes).await);
             plan.warnings.extend(match &resource {
                 Resource::Topic(name) => self.topic_warnings(name, topic.as_ref(), &changes, now_ms).await?,
                 Resource::Cluster => self.cluster_warnings(&changes).await,
@@ -96,6 +98,30 @@ impl Admin {
             plan.steps.push(Step::Configure(resource, changes));
             Ok(plan)
         })
+    }
+
+    /// Warns if the changes enable unclean elections, also through a default.
+    async fn unclean_warning(&self, resource: &Resource, topic: Option<&Topic>, changes: &Changes) -> Option<String> {
+        let after = match changes.get(UNCLEAN)? {
+            None if topic.is_some() => value_of(&self.any_brokers_configs().await?, UNCLEAN),
+            value => value.clone(),
+        };
+        if !is_on(after) {
+            return None;
+        }
+        let (topics, all) = match resource {
+            Resource::Topic(name) => (format!("Topic {name}"), topic.map(|topic| vec![topic.clone()])),
+            _ => ("Every topic without a value of its own".to_owned(), figure(self.topics(None)).await),
+        };
+        let partitions = all.iter().flatten().flat_map(|topic| &topic.partitions);
+        let now = match partitions.filter(|partition| partition.leader.is_none()).count() {
+            0 => String::new(),
+            offline => format!(
+                " That can happen at once to {}; `goatq cluster unclean` shows what would go.",
+                count(offline, "offline partition")
+            ),
+        };
+        Some(format!("{topics} loses acknowledged records when an out-of-sync replica becomes the leader.{now}"))
     }
 
     async fn topic_warnings(
@@ -111,7 +137,6 @@ impl Admin {
         if let Some(key) = changes.keys().find(|key| changes[*key].is_none() && entry(key).is_none()) {
             return Err(invalid(format!("the topic has no config {key}")));
         }
-        let is_on = |value: Option<String>| value.is_some_and(|it| it.trim().eq_ignore_ascii_case("true"));
         let kept_jobs = is_on(value_of(&current, QUEUE_ENABLE));
         let keeps_jobs = changes.get(QUEUE_ENABLE).cloned().map_or(kept_jobs, is_on);
         let mut warnings = Vec::new();
@@ -291,6 +316,10 @@ fn default_losses(topics: &str, current: &[ConfigEntry], changes: &Changes) -> V
         warnings.push(format!("{topics} loses all records but the latest of each key."));
     }
     warnings
+}
+
+fn is_on(value: Option<String>) -> bool {
+    value.is_some_and(|it| it.trim().eq_ignore_ascii_case("true"))
 }
 
 fn is_secret(key: &str) -> bool {

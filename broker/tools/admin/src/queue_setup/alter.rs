@@ -7,6 +7,7 @@ use goatq_config::queue::GroupQueue;
 use goatq_config::queue::registry::{self, TOPICS};
 
 use super::configs::{self, Changes, QUEUE_ENABLE, set};
+use super::create::OFFSET_RESET;
 use super::{OWN_TIMES, Operator, usage};
 use crate::Admin;
 use crate::configs::Resource;
@@ -18,6 +19,21 @@ pub struct QueueChange {
     pub topic: Option<String>,
     /// Group and topic configs.
     pub settings: Changes,
+}
+
+/// Warns of the records that become jobs because the queue begins to read their topics.
+async fn new_jobs(admin: &Admin, queue: &str, own: &Changes, topics: impl Iterator<Item = &String>) -> Vec<String> {
+    let topics = Vec::from_iter(topics.cloned());
+    if topics.is_empty() {
+        return Vec::new();
+    }
+    let stored = configs::overrides(admin, Resource::Group(queue.to_owned())).await.unwrap_or_default();
+    let start = own.get(OFFSET_RESET).map_or_else(|| stored.get(OFFSET_RESET), Option::as_ref);
+    if start.is_none_or(|start| start == "latest") {
+        return Vec::new();
+    }
+    let warning = |(topic, records)| format!("Topic {topic} has {records} already, which can become jobs.");
+    configs::backlogs(admin, &topics).await.into_iter().map(warning).collect()
 }
 
 /// Warns of a change after which the queue keeps less than before.
@@ -65,7 +81,7 @@ impl QueueChange {
                     return Err(error);
                 }
                 // A queue from before format level 3 gets the wider ranges when it is registered.
-                own.extend([set(TOPICS, &Vec::from_iter(read).join(","))]);
+                own.extend([set(TOPICS, &Vec::from_iter(read.clone()).join(","))]);
                 configs::validate(admin, queue, &own).await?;
             }
             let added = own.get(TOPICS).cloned().flatten().map(|names| [(TOPICS.to_owned(), names)].into());
@@ -86,6 +102,7 @@ impl QueueChange {
                 }
             }
             let mut warnings = configs::lost_backlogs(admin, &added, (&own, &shared)).await;
+            warnings.extend(new_jobs(admin, queue, &own, added.iter().filter(|it| !read.contains(*it))).await);
             warnings.extend(lost_protections(admin, queue, &own).await);
             configs::confirm_losses(admin, operator, (queue, &topics), (&own, &shared), warnings).await?;
             for topic in &found {

@@ -148,15 +148,20 @@ pub(super) async fn lost_backlogs(
     if keys.is_empty() || topics.is_empty() {
         return Vec::new();
     }
-    let counts = figure(async { Ok(admin.count_records(&admin.topics(Some(topics)).await?).await) }).await;
-    let warning = |(topic, number): (String, Option<i64>)| {
-        let records = records(number);
+    let warning = |(topic, records)| {
         let keys = keys.join(" and ");
         format!(
             "Topic {topic} has {records} already. The queue applies {keys} to those too, and can drop them at once."
         )
     };
-    counts.unwrap_or_default().into_iter().filter(|(_, number)| *number != Some(0)).map(warning).collect()
+    backlogs(admin, topics).await.into_iter().map(warning).collect()
+}
+
+/// Returns the topics that may have records, and how many in words.
+pub(super) async fn backlogs(admin: &Admin, topics: &[String]) -> Vec<(String, String)> {
+    let counts = figure(async { Ok(admin.count_records(&admin.topics(Some(topics)).await?).await) }).await;
+    let filled = counts.unwrap_or_default().into_iter().filter(|(_, number)| *number != Some(0));
+    filled.map(|(topic, number)| (topic, records(number))).collect()
 }
 
 fn is_removing((key, value): (&String, &Option<String>)) -> bool {

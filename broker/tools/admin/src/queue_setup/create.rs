@@ -21,7 +21,7 @@ use crate::topics::NewTopic;
 use crate::{Admin, AdminError, ErrorKind, count, queues};
 
 pub(crate) const DEFAULT_PREFIX: &str = "dlq.";
-const OFFSET_RESET: &str = "share.auto.offset.reset";
+pub(super) const OFFSET_RESET: &str = "share.auto.offset.reset";
 /// The group configs of a new queue, unless the group has its own values.
 const SAFE_DEFAULTS: [(&str, &str); 2] =
     [("share.isolation.level", "read_committed"), ("queue.retry.backoff.ms", "1000")];

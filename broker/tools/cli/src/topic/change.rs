@@ -72,7 +72,7 @@ pub struct Alter {
     #[arg(long)]
     no_wait: bool,
     /// Print the changes and their warnings, without making them.
-    #[arg(long, conflicts_with = "partitions")]
+    #[arg(long)]
     dry_run: bool,
 }
 
@@ -144,9 +144,9 @@ impl Create {
         let current = admin.topic(name).await?;
         let existing = current.partitions.len() as i32;
         let total = partitions.unwrap_or(0).max(existing);
-        if total > existing {
-            admin.add_partitions(name, total).await?;
-        }
+        let growth = admin.plan_partitions(name, total).await?;
+        growth.warnings.iter().for_each(|warning| warn(warning));
+        growth.apply(admin).await?;
         let partitions = count(total, "partition");
         let factor = current.replication_factor();
         Ok(("updated", format!("Updated topic {name}, which has {partitions} and replication factor {factor}.")))
@@ -158,8 +158,8 @@ impl Alter {
         let mut plans = BTreeMap::new();
         let mut all = Plan::default();
         for name in &self.topics {
-            let plan = plan_configs(admin, name, &self.config, &self.delete_config).await;
-            if let Ok(plan) = &plan {
+            let plan = self.plan(admin, name).await;
+            for plan in plan.iter().flatten() {
                 all.changes.extend(plan.changes.iter().cloned());
                 all.warnings.extend(plan.warnings.iter().cloned());
             }
@@ -190,12 +190,8 @@ impl Alter {
             }
         }
         args.for_each(&self.topics, async |name| {
-            let plan = plans[name].as_ref().map_err(Clone::clone)?;
-            if let Some(total) = self.partitions
-                && admin.topic(name).await?.partitions.len() as i32 != total
-            {
-                admin.add_partitions(name, total).await?;
-            }
+            let [growth, plan] = plans[name].as_ref().map_err(Clone::clone)?;
+            growth.apply(admin).await?;
             // Add replicas before a higher min.insync.replicas requires them.
             if let Some(factor) = factor {
                 self.replicate(admin, name, factor).await?;
@@ -206,6 +202,19 @@ impl Alter {
             Ok(("updated", format!("Updated topic {name}.")))
         })
         .await
+    }
+
+    /// Plans the new partitions and the configs.
+    async fn plan(&self, admin: &Admin, name: &str) -> admin::Result<[Plan; 2]> {
+        let mut growth = match self.partitions {
+            Some(total) => admin.plan_partitions(name, total).await?,
+            None => Plan::default(),
+        };
+        // All partitions then get the same number of replicas.
+        if self.replication_factor.is_some() {
+            growth.warnings.clear();
+        }
+        Ok([growth, plan_configs(admin, name, &self.config, &self.delete_config).await?])
     }
 
     async fn replicate(&self, admin: &Admin, name: &str, factor: usize) -> admin::Result<()> {
