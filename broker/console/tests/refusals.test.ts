@@ -297,6 +297,7 @@ test("a queue's new topic says how many of its records become jobs", async () =>
   await node.call("POST", "queues", { name: "widened" });
   const { question } = await node.call("PATCH", "queue?name=widened", {
     configs: { "queue.topics": "widened,backlog" },
+    confirmed: false,
   });
   assert.match(question, /^Topic backlog has up to 1 record already, which can become jobs/);
 });
