@@ -191,7 +191,7 @@ check_crates() {
   cargo package --locked --no-verify --allow-dirty --quiet --package=goatq-{protocol-derive,protocol,text,security,storage,metadata} \
     --package=goatq-{controller,broker} \
     --package=goatq-{commit,runtime,objects,schema,registry,auth,config,net,rpc,partition,cluster,coordinator} \
-    --package=goatq-{coordinator-host,queues,mirror,node,api,sqs,admin,filter,cli}
+    --package=goatq-{coordinator-host,queues,mirror,node,api,sqs,admin,backup,filter,cli}
 }
 
 check_advisories() {
