@@ -58,7 +58,7 @@ keys! { pub(super) KEYS:
     "group.share.max.assignment.interval.ms" Int Some("15000"), Medium ReadOnly AtLeast(0), Honoured
         "Maximum value of the group config share.assignment.interval.ms.";
     "group.share.max.delivery.count.limit" Int Some("10"), Medium ReadOnly Between(5, 25), Honoured
-        "Maximum value of the group config share.delivery.count.limit.";
+        "Maximum value of the group config share.delivery.count.limit, except in a queue.";
     "group.share.max.heartbeat.interval.ms" Int Some("15000"), Medium ReadOnly AtLeast(1), Honoured
         "Maximum value of the group config share.heartbeat.interval.ms.";
     "group.share.max.partition.max.record.locks" Int Some("4000"), Medium ReadOnly Between(2000, 10000), Honoured

@@ -79,6 +79,7 @@ impl Admin {
             let mut plan = Plan::for_topic(topic.as_ref());
             for (key, value) in &changes {
                 plan.changes.push(match value {
+                    None if matches!(resource, Resource::Broker(_)) => format!("Remove {key} from {resource}."),
                     None => format!("Return {key} of {resource} to its default."),
                     Some(_) if is_secret(key) => format!("Set {key} of {resource}."),
                     Some(value) => format!("Set {key} of {resource} to {value}."),
