@@ -314,7 +314,8 @@ def test_recording_rules_select_the_release():
 
 
 def test_alerts_select_the_release_and_link_to_the_runbook():
-    sections = re.findall(r"(?m)^## (.*)", (CHART / "../docs/operate/runbook.md").read_text())
+    first, *sections = re.findall(r"(?m)^## (.*)", (CHART / "../docs/operate/runbook.md").read_text())
+    assert first == "In an incident"
     [shipped] = yaml.safe_load((CHART / "monitoring/alerts.yaml").read_text())["groups"]
     links = [(rule["alert"], rule["annotations"]["runbook_url"]) for rule in shipped["rules"]]
     assert links == [(section, f"docs/operate/runbook.md#{section.lower()}") for section in sections]
