@@ -54,7 +54,7 @@ pub struct Metrics {
     pub topics: Arc<TopicMetrics>,
     /// Traffic by principal and by rack.
     pub costs: Arc<costs::CostMetrics>,
-    /// Traffic by client, while somebody measures it.
+    /// Traffic by client, while a measurement runs.
     pub traffic: Traffic,
     /// Connections.
     pub network: Arc<NetworkMetrics>,

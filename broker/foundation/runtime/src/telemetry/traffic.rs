@@ -1,7 +1,7 @@
 //! Measures which clients cause a broker's traffic, for `goatq cluster top`.
 //!
-//! Requests are counted only while somebody [measures](Traffic::measure). Clients choose their ids and topic names, so
-//! a measurement keeps the heaviest rows and sums the others.
+//! The broker counts requests only during a [measurement](Traffic::measure). Clients choose their ids and topic names,
+//! so a measurement keeps the heaviest rows and sums the others.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
