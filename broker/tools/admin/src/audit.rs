@@ -11,7 +11,7 @@ use serde::Serialize;
 
 use super::consume::{Cursor, FetchLimits};
 use super::offsets::Position;
-use super::plan::typed_principal;
+use super::plan::{invalid, typed_principal};
 use super::{Admin, AdminError, ErrorKind, Result};
 
 pub const DEFAULT_LIMIT: usize = 50;
@@ -50,12 +50,11 @@ pub struct AuditPage {
 
 impl AuditQuery {
     fn parse(&self) -> Result<Self> {
-        let invalid = |message| Err(AdminError::new(ErrorKind::Invalid, message));
         if !(1..=MAX_LIMIT).contains(&self.limit) {
-            return invalid(format!("the limit must be between 1 and {MAX_LIMIT}"));
+            return Err(invalid(format!("the limit must be between 1 and {MAX_LIMIT}")));
         }
         if self.until_ms.is_some_and(|until_ms| Some(until_ms) < self.since_ms) {
-            return invalid("the search ends before it begins".to_owned());
+            return Err(invalid("the search ends before it begins"));
         }
         Ok(Self {
             principal: self.principal.as_deref().map(str::trim).map(typed_principal).transpose()?,

@@ -10,7 +10,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::client::PROBE_TIMEOUT;
-use super::plan::typed_principal;
+use super::plan::{invalid, typed_principal};
 use super::{Admin, AdminError, ErrorKind, Result};
 
 /// What rows can be grouped by. A client is a principal, a client id and an address.
@@ -73,10 +73,6 @@ pub struct Rates {
 pub struct OpenConnections {
     pub connections: Vec<Connection>,
     pub warnings: Vec<String>,
-}
-
-fn invalid(message: String) -> AdminError {
-    AdminError::new(ErrorKind::Invalid, message)
 }
 
 /// Finds a typed word in a list, where `-` may stand for `_`.

@@ -102,7 +102,7 @@ pub(crate) fn records(number: Option<i64>) -> String {
         .map_or_else(|| "an unknown number of records".to_owned(), |it| format!("up to {}", super::count(it, "record")))
 }
 
-fn invalid(message: impl Into<String>) -> AdminError {
+pub(crate) fn invalid(message: impl Into<String>) -> AdminError {
     AdminError::new(ErrorKind::Invalid, message)
 }
 

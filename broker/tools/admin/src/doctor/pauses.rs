@@ -8,6 +8,7 @@ use goatq_protocol::message::ListConfigResourcesRequest;
 
 use super::{Finding, Severity};
 use crate::configs::{MAX_TOPICS_PER_REQUEST, Resource, describe_request, entries, value_of};
+use crate::plan::configs::is_on;
 use crate::queue_setup::configs::if_allowed;
 use crate::{Admin, Result, Target};
 
@@ -25,7 +26,7 @@ pub(super) async fn check(admin: &Admin) -> Result<Vec<Finding>> {
     for groups in groups.chunks(MAX_TOPICS_PER_REQUEST) {
         for result in admin.send(Target::Any, &describe_request(groups, &[PAUSED]), 4).await?.results {
             let configs = if_allowed(entries(&result))?.unwrap_or_default();
-            if value_of::<String>(&configs, PAUSED).is_some_and(|it| it.trim().eq_ignore_ascii_case("true")) {
+            if is_on(value_of(&configs, PAUSED)) {
                 paused.push(result.resource_name);
             }
         }

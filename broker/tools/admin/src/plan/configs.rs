@@ -319,7 +319,7 @@ fn default_losses(topics: &str, current: &[ConfigEntry], changes: &Changes) -> V
     warnings
 }
 
-fn is_on(value: Option<String>) -> bool {
+pub(crate) fn is_on(value: Option<String>) -> bool {
     value.is_some_and(|it| it.trim().eq_ignore_ascii_case("true"))
 }
 
