@@ -117,12 +117,14 @@ impl BoundedText {
 }
 
 impl Write for BoundedText {
-    /// The encoder ends a write at the end of each line.
+    /// A write may hold many lines, and may end within one.
     fn write_str(&mut self, text: &str) -> fmt::Result {
-        self.line.push_str(text);
-        if text.ends_with('\n') {
-            self.add_line();
-            self.line.clear();
+        for part in text.split_inclusive('\n') {
+            self.line.push_str(part);
+            if part.ends_with('\n') {
+                self.add_line();
+                self.line.clear();
+            }
         }
         Ok(())
     }
@@ -130,18 +132,29 @@ impl Write for BoundedText {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
     use std::time::Duration;
 
     use super::*;
     use crate::telemetry::metrics::Metrics;
 
     #[test]
-    fn a_scrape_that_fits_is_complete() {
+    fn a_scrape_that_fits_is_complete_and_in_order() {
         let metrics = Metrics::new();
         let bounded = metrics.encode_within(Duration::ZERO, 1 << 20).unwrap();
-        let lines: BTreeSet<_> = bounded.lines().filter(|line| !line.contains(OMITTED)).collect();
-        assert_eq!(lines, metrics.encode(Duration::ZERO).unwrap().lines().collect());
+        let lines: Vec<_> = bounded.lines().filter(|line| !line.contains(OMITTED)).collect();
+        assert_eq!(lines, Vec::from_iter(metrics.encode(Duration::ZERO).unwrap().lines()));
+    }
+
+    #[test]
+    fn the_size_of_the_writes_does_not_matter() {
+        let scrape = "# HELP a A.\n# TYPE a gauge\na{at=\"1\"} 1\n# HELP b B.\n# TYPE b gauge\nb{at=\"1\"} 1\n";
+        for size in 1..=scrape.len() {
+            let mut text = BoundedText::new(1 << 20);
+            for write in scrape.as_bytes().chunks(size) {
+                text.write_str(str::from_utf8(write).unwrap()).unwrap();
+            }
+            assert!(text.finish().unwrap().starts_with(scrape), "writes of {size} bytes");
+        }
     }
 
     #[test]
