@@ -180,6 +180,15 @@ impl ConsumerGroup {
         self.current_assignments.get(id).cloned().unwrap_or_default()
     }
 
+    /// Returns a member's partitions, with those that it has yet to revoke.
+    pub(super) fn owned(&self, id: &str) -> Partitions {
+        let mut owned = Partitions::new();
+        for (topic, partition) in self.current_assignment(id).owned() {
+            owned.entry(topic).or_default().insert(partition);
+        }
+        owned
+    }
+
     pub(super) fn target(&self, id: &str) -> Partitions {
         self.targets.get(id).cloned().unwrap_or_default()
     }

@@ -217,11 +217,6 @@ impl Group {
         self.joining == self.members.len() && self.pending_joins.is_empty()
     }
 
-    /// Returns whether every member has received its assignment, as far as the coordinator knows.
-    pub(in crate::group) fn is_fully_synced(&self) -> bool {
-        self.state == GroupState::Stable && self.joining == 0 && self.pending_syncs.is_empty()
-    }
-
     /// Adds a member whose id and instance id must both be new. The first member becomes leader and determines the
     /// protocol type.
     pub(in crate::group) fn insert(&mut self, member: Member) {

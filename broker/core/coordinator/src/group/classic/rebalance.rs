@@ -203,6 +203,23 @@ impl Group {
         }
     }
 
+    /// Tells the members that wait in a JoinGroup or SyncGroup to join again.
+    pub(in crate::group) fn release_waiting(&mut self, cx: &mut EventContext<'_>) {
+        let group = self.id.clone();
+        for id in self.member_ids() {
+            self.update(&id, |member| {
+                if let Some(call) = member.joining.take() {
+                    cx.reject_join(call, GroupError::RebalanceInProgress, &id);
+                    cx.keep_alive(&group, member);
+                }
+                if let Some(call) = member.syncing.take() {
+                    cx.reject_sync(call, GroupError::RebalanceInProgress);
+                    cx.keep_alive(&group, member);
+                }
+            });
+        }
+    }
+
     /// Removes the members that did not send SyncGroup in time.
     pub(in crate::group) fn on_sync_timer(&mut self, cx: &mut EventContext<'_>) {
         let waiting = matches!(self.state, GroupState::CompletingRebalance | GroupState::Stable);

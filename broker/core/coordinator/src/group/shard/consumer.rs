@@ -59,6 +59,9 @@ impl GroupShard {
         cx.effects.divisible = upgraded.is_none();
         if let Some((group, upgrade_records)) = upgraded {
             tracing::info!(group = %id, members = group.member_count(), "upgraded classic group to the consumer protocol");
+            if let Some(classic) = self.groups.get_mut(&id) {
+                classic.release_waiting(cx);
+            }
             group.start_member_timers(cx, &id);
             cx.write_consumer_changes(&id, upgrade_records);
         }

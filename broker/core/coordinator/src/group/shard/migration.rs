@@ -1,9 +1,9 @@
 //! Online migration between group protocols (KIP-848).
 //!
-//! A classic group is upgraded when the first consumer protocol member joins. Existing members keep their assignments
-//! and are prompted to rejoin when those change (see `consumer::classic`). Once only classic members remain, their
-//! next request downgrades the group. An earlier downgrade would start a rebalance, and a member that only restarts
-//! could not upgrade the group again before an absent classic member has timed out.
+//! A classic group is upgraded when the first consumer protocol member joins, also during a rebalance. Its members
+//! keep their last assignments and what they have reported to own, and are prompted to rejoin when that changes (see
+//! `consumer::classic`). Once only classic members remain, their next request downgrades the group. So a member that
+//! only restarts causes no classic rebalance.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use crate::group::consumer::subscription::SubscribedTopics;
 use crate::group::context::{EventContext, Written};
 use crate::group::error::GroupError;
 use crate::group::records::consumer::Change;
-use crate::group::state::classic::{GroupState, Member};
+use crate::group::state::classic::{GroupState, Member, Protocol};
 use crate::group::state::consumer::{ClassicMetadata, ConsumerState, CurrentAssignment, MemberState, Subscriber};
 use crate::group::state::partitions::{Partitions, iter_partitions};
 use crate::own::own;
@@ -42,11 +42,6 @@ impl GroupShard {
         let rules = &self.rules.consumers;
         if !rules.upgrades || !classic.is_consumer_group() || classic.member_count() > rules.max_members {
             return Err(GroupError::GroupNotFound);
-        }
-        // Partition ownership is unknown until all members have joined and synced. Kafka uses the last assignment
-        // instead of waiting.
-        if !classic.is_fully_synced() {
-            return Err(GroupError::Loading);
         }
         let changes = upgrade_records(classic, &self.metadata)?;
         let mut group = ConsumerGroup::default();
@@ -69,6 +64,8 @@ impl GroupShard {
         cx.effects.written = Some(Written::Created { group: own(id), call });
         classic.members().for_each(|member| cx.keep_alive(id, member));
         if joins || group.state() != ConsumerState::Stable {
+            // An upgrade during this rebalance must know who has each partition, not who was to get it.
+            assign_each(&mut classic, &self.metadata, |member| group.owned(member));
             classic.prepare_rebalance(cx, "group was downgraded to the classic protocol");
         }
         self.groups.insert(own(id), classic);
@@ -81,8 +78,11 @@ fn upgrade_records(classic: &Group, image: &MetadataImage) -> Result<Vec<Change>
     let mut members = BTreeMap::new();
     let mut ownership = BTreeMap::new();
     for member in classic.members() {
-        let decoded =
-            decode_subscription(&member.metadata(classic.protocol.as_ref())).map_err(|_| GroupError::GroupNotFound)?;
+        // A consumer group expects SyncGroup with a member's first protocol.
+        let mut protocols = member.protocols.clone();
+        protocols.sort_by_key(|offer| Some(&offer.name) != classic.protocol.as_ref());
+        let decoded = protocols.first().and_then(|offer| decode_subscription(&offer.metadata).ok());
+        let decoded = decoded.ok_or(GroupError::GroupNotFound)?;
         let assigned = match member.assignment.is_empty() {
             true => Partitions::new(),
             false => {
@@ -99,16 +99,15 @@ fn upgrade_records(classic: &Group, image: &MetadataImage) -> Result<Vec<Change>
             &member.id,
             (by_id(decoded.owned_partitions.iter().map(|entry| (&entry.topic, &entry.partitions)), image), assigned),
         );
-        members.insert(&member.id, Arc::new(subscriber(member, &decoded)));
+        members.insert(&member.id, Arc::new(subscriber(member, &decoded, protocols)));
     }
     let names: BTreeSet<_> = members.values().flat_map(|member| &member.topics).collect();
     let topics = SubscribedTopics::named(names.into_iter(), image);
     let mut taken: BTreeSet<_> = ownership.values().flat_map(|(_, assigned)| iter_partitions(assigned)).collect();
-    // If any partition is unassigned, such as a new one, store a stale hash so that the next heartbeat recomputes the
-    // assignment.
+    // During a rebalance, or if a partition is unassigned, a stale hash makes the next heartbeat assign anew.
     let fully_assigned =
         topics.partitions.iter().all(|(id, count)| (0..*count).all(|partition| taken.contains(&(*id, partition))));
-    let hash = if fully_assigned { topics.hash } else { 0 };
+    let hash = if fully_assigned && classic.state == GroupState::Stable { topics.hash } else { 0 };
     let mut changes = vec![Change::Epoch(Some((epoch, hash))), Change::AssignedEpoch(Some(epoch))];
     for (id, (owned, assigned)) in ownership {
         // The member may not yet have revoked partitions that it owned when it joined and that are now unassigned.
@@ -133,7 +132,7 @@ fn upgrade_records(classic: &Group, image: &MetadataImage) -> Result<Vec<Change>
     Ok(changes)
 }
 
-fn subscriber(member: &Member, decoded: &ConsumerProtocolSubscription) -> Subscriber {
+fn subscriber(member: &Member, decoded: &ConsumerProtocolSubscription, protocols: Vec<Protocol>) -> Subscriber {
     Subscriber {
         instance: member.instance.clone(),
         rack: decoded.rack_id.as_ref().map(own),
@@ -143,10 +142,7 @@ fn subscriber(member: &Member, decoded: &ConsumerProtocolSubscription) -> Subscr
         pattern: None,
         rebalance_timeout_ms: member.rebalance_timeout_ms,
         assignor: None,
-        classic: Some(ClassicMetadata {
-            session_timeout_ms: member.session_timeout_ms,
-            protocols: member.protocols.clone(),
-        }),
+        classic: Some(ClassicMetadata { session_timeout_ms: member.session_timeout_ms, protocols }),
     }
 }
 
@@ -174,12 +170,15 @@ fn as_classic(group: &ConsumerGroup, id: &ByteString, image: &MetadataImage, now
     classic.protocol = classic.elect_protocol();
     classic.update_topics();
     classic.enter(GroupState::Stable, now_ms);
-    for (member, _) in group.members() {
-        let protocol = classic.protocol.clone();
-        if let Some(found) = classic.member_mut(member) {
-            found.assignment =
-                encode_classic_assignment(&group.target(member), &found.metadata(protocol.as_ref()), image);
+    assign_each(&mut classic, image, |member| group.target(member));
+    classic
+}
+
+fn assign_each(classic: &mut Group, image: &MetadataImage, partitions: impl Fn(&str) -> Partitions) {
+    let protocol = classic.protocol.clone();
+    for id in classic.member_ids() {
+        if let Some(member) = classic.member_mut(&id) {
+            member.assignment = encode_classic_assignment(&partitions(&id), &member.metadata(protocol.as_ref()), image);
         }
     }
-    classic
 }
