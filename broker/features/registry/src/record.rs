@@ -62,12 +62,20 @@ struct KeyFields {
     context: Option<String>,
     #[serde(default)]
     magic: i32,
+    /// The offset at which Redpanda meant to write the record.
+    #[serde(skip_serializing)]
+    seq: Option<i64>,
 }
 
 impl Key {
-    /// Returns `None` for a key type that has no meaning here.
-    pub(crate) fn decode(bytes: &[u8]) -> Result<Option<Self>, String> {
+    /// Returns `None` for a record that has no meaning here. `value_offset` is the record's, unless it is a tombstone.
+    pub(crate) fn decode(bytes: &[u8], value_offset: Option<i64>) -> Result<Option<Self>, String> {
         let fields: KeyFields = decode(bytes, "key")?;
+        // When two of Redpanda's nodes write at once, the record that lands too late does not count. Only a copy that
+        // has closed the gaps of compaction has records that are too early.
+        if fields.seq.is_some() && fields.seq < value_offset {
+            return Ok(None);
+        }
         let subject = Subject::new(fields.subject.as_deref().unwrap_or_default());
         let context = || fields.context.clone().ok_or("its key has no context");
         Ok(Some(match fields.keytype.as_str() {
@@ -154,7 +162,8 @@ pub(crate) struct ModeValue {
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct VersionValue {
-    pub(crate) version: i32,
+    /// Redpanda leaves it out, and means all versions.
+    pub(crate) version: Option<i32>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -212,7 +221,7 @@ impl Record {
     }
 
     pub(crate) fn delete_subject(subject: &Subject, version: i32) -> Self {
-        Self::of_subject(&Key::DeleteSubject(subject.clone()), subject, VersionValue { version })
+        Self::of_subject(&Key::DeleteSubject(subject.clone()), subject, VersionValue { version: Some(version) })
     }
 
     pub(crate) fn clear_subject(scope: &Subject) -> Self {

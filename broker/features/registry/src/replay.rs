@@ -39,7 +39,7 @@ impl Registry {
     /// After an error the registry goes on without the record, but does not hand out the record's id.
     pub fn apply(&mut self, key: &[u8], value: Option<&[u8]>, offset: i64, timestamp_ms: i64) -> Result<(), BadRecord> {
         let unreadable = |reason| BadRecord::Unreadable { offset, reason };
-        let Some(decoded) = Key::decode(key).map_err(unreadable)? else { return Ok(()) };
+        let Some(decoded) = Key::decode(key, value.map(|_| offset)).map_err(unreadable)? else { return Ok(()) };
         self.note_spelling(&decoded, key, value.is_some());
         self.conflicts.remove_mut(key);
         match (decoded, value) {
@@ -103,7 +103,7 @@ impl Registry {
             Key::Context(context) => self.contexts.insert_mut(context),
             Key::HighestId(context) => self.reserve_id(&context, decode::<IdValue>(value, "value")?.id),
             Key::DeleteSubject(subject) => {
-                let last = decode::<VersionValue>(value, "value")?.version;
+                let last = decode::<VersionValue>(value, "value")?.version.unwrap_or(i32::MAX);
                 let before = self.clone();
                 for stored in before.versions(&subject, Include::Live).take_while(|stored| stored.version <= last) {
                     self.insert(StoredSchema { deleted: true, ..stored.clone() });

@@ -72,6 +72,34 @@ fn records_of_karapace_and_of_old_releases_load_and_stay_deleted() {
 }
 
 #[test]
+fn records_of_redpanda_count_as_they_do_there() {
+    let mut server = Server::default();
+    let key = |keytype, subject, seq| {
+        json!({ "keytype": keytype, "subject": subject, "version": 1, "magic": 1, "seq": seq, "node": 0 }).to_string()
+    };
+    let value = |id: i32, schema: &str| json!({ "id": id, "schema": schema }).to_string();
+    for (key, value) in [
+        (key("SCHEMA", "a", 0), value(1, r#""int""#)),
+        // Another node has lost the race for offset 0, and writes again.
+        (key("SCHEMA", "a", 0), value(2, r#""long""#)),
+        (key("SCHEMA", "b", 2), value(2, r#""string""#)),
+        (key("CONFIG", "a", 2), r#"{"compatibilityLevel":"NONE"}"#.to_owned()),
+        (key("SCHEMA", "deleted", 4), value(3, r#""bytes""#)),
+        (key("DELETE_SUBJECT", "deleted", 5), r#"{"subject":"deleted"}"#.to_owned()),
+        // A copy without the gaps of compaction.
+        (key("SCHEMA", "moved", 9), value(4, r#""float""#)),
+    ] {
+        server.append(record(&key, Some(&value)));
+    }
+    assert_eq!(server.get("/subjects"), json!(["a", "b", "moved"]));
+    assert_eq!(server.get("/subjects/a/versions/1")["id"], 1);
+    assert_eq!(server.get("/schemas/ids/2")["schema"], r#""string""#);
+    assert_eq!(server.get("/config/a?defaultToGlobal=true")["compatibilityLevel"], "BACKWARD");
+    server.append(record(&key("SCHEMA", "deleted", 4), None));
+    assert_eq!(server.get("/subjects?deleted=true"), json!(["a", "b", "moved"]));
+}
+
+#[test]
 fn a_bad_record_is_skipped_and_its_id_is_not_used() {
     let mut server = Server::default();
     server.register("orders", &schema("Order"));
