@@ -75,6 +75,8 @@ impl Ring {
         if !needed.into_iter().all(|code| probe.is_supported(code)) {
             return Err(Errno::NOSYS.into());
         }
+        // A seccomp profile may allow the setup and forbid this call.
+        ring.submit()?;
         // Multishot polls are older than single issuers.
         let is_multishot = always_listens && ring.params().is_setup_single_issuer();
         let mut ring = Ring { ring, wake, in_flight: HashMap::new(), next_id: 0, listening: false, is_multishot };

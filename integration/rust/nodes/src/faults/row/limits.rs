@@ -139,10 +139,10 @@ pub struct NoIoUring(Kill);
 
 impl Fault for NoIoUring {
     fn prepare(&mut self, nodes: &mut [TestNode]) -> anyhow::Result<()> {
-        let args = ["strace", "-D", "-f", "--seccomp-bpf", "-qqq", "-o", "/dev/null", "-e", "trace=io_uring_setup"];
-        for node in nodes {
+        let args = ["strace", "-D", "-f", "--seccomp-bpf", "-qqq", "-o", "/dev/null"];
+        for (node, call) in nodes.iter_mut().zip(["io_uring_setup", "io_uring_enter"].into_iter().cycle()) {
             node.wrapper = args.map(str::to_owned).to_vec();
-            node.wrapper.extend(["-e", "inject=io_uring_setup:error=EPERM"].map(str::to_owned));
+            node.wrapper.extend([format!("--trace={call}"), format!("--inject={call}:error=EPERM")]);
         }
         Ok(())
     }
