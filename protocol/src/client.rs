@@ -50,6 +50,11 @@ impl ClientCodec {
         Self { client_id: client_id.into(), correlation_id: 0 }
     }
 
+    /// Continues after this id, for a request that shares its connection with those of other codecs.
+    pub fn after(self, correlation_id: i32) -> Self {
+        Self { correlation_id: correlation_id & i32::MAX, ..self }
+    }
+
     /// Encodes the next request, with its length prefix. Payloads are not copied.
     ///
     /// # Errors

@@ -12,6 +12,7 @@ use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 pub use session::Renewal;
 
+use crate::sasl::iam::OpenAwsKeys;
 use crate::sasl::{ClientCredentials, SaslError};
 use crate::tls::{ClientTls, TlsError};
 use crate::{Properties, properties, providers};
@@ -51,6 +52,21 @@ impl ClientSecurity {
     /// # Errors
     /// See [`ClientSecurityError`].
     pub fn new(properties: &Properties) -> Result<Self, ClientSecurityError> {
+        Self::load(properties, || ClientCredentials::new(properties))
+    }
+
+    /// Like [`Self::new`], for a client that may log in to Amazon MSK with IAM. Only such a login calls `open`.
+    ///
+    /// # Errors
+    /// See [`ClientSecurityError`].
+    pub fn with_aws(properties: &Properties, open: OpenAwsKeys<'_>) -> Result<Self, ClientSecurityError> {
+        Self::load(properties, || ClientCredentials::with_aws(properties, open))
+    }
+
+    fn load(
+        properties: &Properties,
+        credentials: impl FnOnce() -> Result<ClientCredentials, SaslError>,
+    ) -> Result<Self, ClientSecurityError> {
         let protocol = properties.get("security.protocol").map_or("PLAINTEXT", |name| name.trim());
         let (has_tls, has_sasl) = match protocol.to_ascii_uppercase().as_str() {
             "PLAINTEXT" => (false, false),
@@ -61,7 +77,7 @@ impl ClientSecurity {
         };
         Ok(Self {
             tls: has_tls.then(|| ClientTls::new(properties)).transpose()?,
-            sasl: has_sasl.then(|| ClientCredentials::new(properties)).transpose()?,
+            sasl: has_sasl.then(credentials).transpose()?,
         })
     }
 

@@ -7,6 +7,7 @@ pub mod names;
 pub mod providers;
 pub mod reads;
 pub mod sasl;
+pub mod sigv4;
 pub mod tls;
 
 pub use goatq_text::properties;

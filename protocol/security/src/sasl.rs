@@ -5,6 +5,7 @@
 
 mod client;
 pub mod gssapi;
+pub mod iam;
 pub mod jaas;
 pub mod oauth;
 pub mod renewal;

@@ -1,18 +1,18 @@
-//! An outgoing Kafka connection with one request in flight, for inter-broker requests and the CLI.
+//! An outgoing Kafka connection, for inter-broker requests and the CLI.
 
 use std::io::{self, IoSlice};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, try_join};
 use goatq_protocol::client::{ClientCodec, ResponseError, response_length};
 use goatq_protocol::frame::PREFIX_LEN;
 use goatq_protocol::wire::{EncodeError, Request};
 use goatq_security::client::{ClientSecurity, Renewal, RequestChannel};
 use tokio::time::timeout;
 
-use super::transport::{SaslSession, Stream};
+use super::transport::{ReadSide, SaslSession, Stream, WriteSide};
 
 /// A response with one batch of the producers' default `batch.size` takes one read, and is not copied.
 const INITIAL_BUFFER_BYTES: usize = 20 << 10;
@@ -80,6 +80,23 @@ impl Client {
         self.read_frame().await
     }
 
+    /// Like [`Client::call_encoded`], for several requests that do not wait for each other's responses.
+    pub async fn call_pipelined(&mut self, requests: &[Vec<Bytes>]) -> Result<Vec<Bytes>, ClientError> {
+        self.renew_session().await?;
+        let (mut responses, writer) = self.split();
+        let joined = Bytes::from(requests.concat().concat());
+        // A broker stops reading while its responses are not read.
+        let write = async { Ok(write_chunks(writer, vec![joined]).await?) };
+        let read = async {
+            let mut frames = Vec::new();
+            for _ in requests {
+                frames.push(responses.next().await?);
+            }
+            Ok(frames)
+        };
+        try_join(write, read).await.map(|((), frames)| frames)
+    }
+
     /// Like [`Client::call_encoded`], for a request that the broker may hold. Returns `None` if `interrupt` completes
     /// before the response begins, and the connection is then unusable. A response has no deadline while bytes arrive.
     pub async fn long_poll(
@@ -93,44 +110,63 @@ impl Client {
             self.write_frame(request).await
         };
         timeout(send_timeout, send).await.map_err(|_| ClientError::Timeout)??;
-        let mut buffer = BytesMut::with_capacity(INITIAL_BUFFER_BYTES);
+        let (mut responses, _) = self.split();
         tokio::select! {
             biased;
-            begun = self.fill(&mut buffer, 1) => begun?,
+            begun = responses.fill(1) => begun?,
             () = interrupt => return Ok(None),
         }
-        self.finish_frame(buffer).await.map(Some)
+        responses.next().await.map(Some)
     }
 
     async fn write_frame(&mut self, chunks: Vec<Bytes>) -> io::Result<()> {
-        let (_, mut writer) = self.stream.split();
-        for mut chunk in chunks {
-            while !chunk.is_empty() {
-                match writer.write(&[IoSlice::new(&chunk)]).await? {
-                    0 => return Err(io::ErrorKind::WriteZero.into()),
-                    written => chunk.advance(written),
-                }
-            }
-        }
-        Ok(())
+        write_chunks(self.stream.split().1, chunks).await
     }
 
     async fn read_frame(&mut self) -> Result<Bytes, ClientError> {
-        self.finish_frame(BytesMut::with_capacity(INITIAL_BUFFER_BYTES)).await
+        self.split().0.next().await
     }
 
-    async fn finish_frame(&mut self, mut buffer: BytesMut) -> Result<Bytes, ClientError> {
-        self.fill(&mut buffer, PREFIX_LEN).await?;
-        let length = response_length(buffer.get_i32().to_be_bytes(), self.max_response_bytes)?;
-        self.fill(&mut buffer, length).await?;
-        Ok(buffer.split_to(length).freeze())
+    fn split(&mut self) -> (Responses<'_>, WriteSide<'_>) {
+        let (reader, writer) = self.stream.split();
+        let buffer = BytesMut::with_capacity(INITIAL_BUFFER_BYTES);
+        (Responses { reader, buffer, timeout: self.read_timeout, max_bytes: self.max_response_bytes }, writer)
+    }
+}
+
+async fn write_chunks(mut writer: WriteSide<'_>, chunks: Vec<Bytes>) -> io::Result<()> {
+    for mut chunk in chunks {
+        while !chunk.is_empty() {
+            match writer.write(&[IoSlice::new(&chunk)]).await? {
+                0 => return Err(io::ErrorKind::WriteZero.into()),
+                written => chunk.advance(written),
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Reads the responses that are due.
+struct Responses<'a> {
+    reader: ReadSide<'a>,
+    buffer: BytesMut,
+    timeout: Duration,
+    max_bytes: usize,
+}
+
+impl Responses<'_> {
+    async fn next(&mut self) -> Result<Bytes, ClientError> {
+        self.fill(PREFIX_LEN).await?;
+        let length = response_length(self.buffer.get_i32().to_be_bytes(), self.max_bytes)?;
+        self.fill(length).await?;
+        Ok(self.buffer.split_to(length).freeze())
     }
 
-    async fn fill(&mut self, buffer: &mut BytesMut, length: usize) -> Result<(), ClientError> {
-        let (mut reader, _) = self.stream.split();
+    async fn fill(&mut self, length: usize) -> Result<(), ClientError> {
+        let buffer = &mut self.buffer;
         while buffer.len() < length {
             buffer.reserve((length - buffer.len()).min(buffer.len().max(MAX_PREALLOCATED_BYTES)));
-            let read = timeout(self.read_timeout, reader.read(buffer)).await.map_err(|_| ClientError::Timeout)?;
+            let read = timeout(self.timeout, self.reader.read(buffer)).await.map_err(|_| ClientError::Timeout)?;
             if read? == 0 {
                 return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
             }

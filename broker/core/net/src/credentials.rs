@@ -14,6 +14,11 @@ pub trait ClientSettings: Send + Sync + 'static {
     /// Returns the current properties. Blocks.
     fn properties(&self) -> Result<Properties, String>;
 
+    /// Loads what the properties name. Blocks.
+    fn load(&self, properties: &Properties) -> Result<ClientSecurity, ClientSecurityError> {
+        ClientSecurity::new(properties)
+    }
+
     /// Says why the properties cannot be used.
     fn explain(&self, error: &ClientSecurityError) -> String {
         error.to_string()
@@ -83,7 +88,7 @@ impl Reload for Held {
         if let Some(loaded) = loaded.filter(|loaded| loaded.properties == properties) {
             return loaded.security.reload().map(drop).map_err(|error| self.settings.explain(&error));
         }
-        let security = Arc::new(ClientSecurity::new(&properties).map_err(|error| self.settings.explain(&error))?);
+        let security = Arc::new(self.settings.load(&properties).map_err(|error| self.settings.explain(&error))?);
         let mut loaded = self.loaded.lock();
         if loaded.as_ref().is_none_or(|loaded| loaded.reload < reload) {
             *loaded = Some(Arc::new(Loaded { reload, properties, security }));

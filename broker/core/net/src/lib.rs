@@ -15,6 +15,7 @@ pub mod limits;
 mod memory;
 pub mod open;
 pub mod outbox;
+pub mod pipelines;
 pub mod policy;
 pub mod pool;
 pub mod reloads;

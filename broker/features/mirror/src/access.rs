@@ -15,6 +15,7 @@ use goatq_rpc::inventory::guardrail_name;
 use goatq_rpc::mirror::{MirrorError, Removal, Remove};
 
 use super::boundary::{AclPlan, Boundary, Sides};
+use super::denials::IdleAcls;
 use super::link::{Link, shortened};
 use super::offsets::{is_share_group, list_groups};
 use super::source::SourceMetadata;
@@ -59,6 +60,9 @@ pub(crate) struct Copied {
     pub(crate) notes: Vec<String>,
     /// What would not work after a promotion. The status counts these as problems, but they prevent no promotion.
     pub(crate) defects: Vec<String>,
+    pub(crate) idle: IdleAcls,
+    /// Whether the ACLs could not be copied into a cluster that would enforce them.
+    pub(crate) may_lack_denials: bool,
 }
 
 /// What the deletion of a mirror does to its copies.
@@ -132,7 +136,11 @@ impl Mirrors {
     /// Copies the ACLs, and whichever of users, quotas, group configs and guardrails the mirror selects.
     pub(crate) async fn copy_access(&self, link: &Link, source: &SourceMetadata) -> Copied {
         let mut all = Copied::default();
-        let acls = Box::pin(self.copy_acls(link, source)).await;
+        let mut acls = Box::pin(self.copy_acls(link, source)).await;
+        match &mut acls {
+            Ok(acls) => all.idle = std::mem::take(&mut acls.idle),
+            Err(_) => all.may_lack_denials = self.config.current().security.access.is_some(),
+        }
         let settings = Box::pin(self.copy_settings(link, source)).await;
         let rules = Box::pin(self.copy_guardrails(link, source)).await;
         for (what, copied) in [("ACLs", acls), ("settings", settings), ("guardrails", rules)] {

@@ -95,7 +95,7 @@ async fn describe(link: &Link, source: &SourceMetadata, resource_type: i8) -> Re
         for entry in &resource.acls {
             let acl = convert(resource, entry);
             found.unknown += usize::from(acl.is_none());
-            found.acls.extend(acl.filter(|acl| is_selected(link, acl)));
+            found.acls.extend(acl.filter(|acl| is_selected(link, acl)).map(|acl| link.principals.map(acl)));
         }
     }
     Ok(Some(found))
@@ -238,7 +238,9 @@ impl Mirrors {
         for (acl, add) in effects.iter().filter(|(acl, add)| image.acls.contains(acl) == *add) {
             self.audit(link, &AccessChange::acl(acl, *add));
         }
-        applied.and(supported).map(|()| Copied { notes, ..Copied::default() })
+        let idle = self.idle_acls(link, source.format_level, &found.acls);
+        notes.extend(idle.grants());
+        applied.and(supported).map(|()| Copied { notes, idle, ..Copied::default() })
     }
 
     /// Creates ACLs that belong to the operator.

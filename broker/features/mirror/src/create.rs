@@ -8,25 +8,26 @@ use futures_util::future::BoxFuture;
 use goatq_config::internal_topic::InternalTopic;
 use goatq_config::layers::Source;
 use goatq_config::{LiveConfig, schemas};
-use goatq_metadata::decide::mirrors::{CreateMirror, RoleAcls, literal_acls};
+use goatq_metadata::decide::mirrors::{CreateMirror, PRINCIPALS_PROPERTY, Principals, RoleAcls, literal_acls};
 use goatq_metadata::format::Gate;
-use goatq_metadata::image::{Acl, ConfigKind, PatternType, ResourceType};
+use goatq_metadata::image::{Acl, ConfigKind, PatternType, ROLE_PREFIX, ResourceType};
 use goatq_metadata::record::MirrorRecord;
 use goatq_metadata::topic_name;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::describe_configs::DescribeConfigsResourceResult;
 use goatq_protocol::message::{DescribeClientQuotasRequest, DescribeUserScramCredentialsRequest};
 use goatq_rpc::inventory::{Carried, StateKind};
-use goatq_rpc::mirror::{COPY_PROPERTY, MirrorError, PIN_PROPERTY, SCHEMA_CONFLICTS_PROPERTY, Survey};
+use goatq_rpc::mirror::{COPY_PROPERTY, MirrorError, PIN_PROPERTY, RISK, SCHEMA_CONFLICTS_PROPERTY, Survey};
 use goatq_security::providers::PROVIDERS_KEY;
 
 use super::access::AccessChange;
 use super::defaults::{Pin, Requester, accepts_pins};
+use super::denials::IdleAcls;
 use super::link::{Link, pattern, shortened};
 use super::offsets::list_groups;
 use super::source::{SourceMetadata, check};
 use super::topics::TopicPlan;
-use super::{Mirrors, acls, guardrails, reverse, safety, security, standby, unsupported};
+use super::{Mirrors, acls, guardrails, origins, reverse, safety, security, standby, unsupported};
 
 const MAX_PROPERTIES: usize = 100;
 const MAX_VALUE_BYTES: usize = i16::MAX as usize;
@@ -44,7 +45,8 @@ pub(crate) fn validate(mirror: &mut MirrorRecord, config: &LiveConfig) -> Result
     }
     mirror.properties.retain(|entry| {
         ["security.", "ssl.", "sasl.", "enable.ssl."].iter().any(|prefix| entry.key.starts_with(prefix))
-            || [COPY_PROPERTY, PIN_PROPERTY, SCHEMA_CONFLICTS_PROPERTY, PROVIDERS_KEY].contains(&&*entry.key)
+            || [COPY_PROPERTY, PIN_PROPERTY, PRINCIPALS_PROPERTY, SCHEMA_CONFLICTS_PROPERTY, PROVIDERS_KEY]
+                .contains(&&*entry.key)
     });
     let texts = [&mirror.source, &mirror.topics, &mirror.excluded_topics, &mirror.groups];
     let texts = texts.into_iter().chain(mirror.properties.iter().flat_map(|entry| [&entry.key, &entry.value]));
@@ -52,6 +54,10 @@ pub(crate) fn validate(mirror: &mut MirrorRecord, config: &LiveConfig) -> Result
         return Err(MirrorError::invalid(format!(
             "A mirror can have {MAX_PROPERTIES} security settings, each of {MAX_VALUE_BYTES} bytes."
         )));
+    }
+    let is_role = |role: &String| role.strip_prefix(ROLE_PREFIX).is_some_and(|name| !name.is_empty());
+    if !Principals::of(mirror).is_ok_and(|principals| principals.mapped.values().all(is_role)) {
+        return Err(MirrorError::invalid("A mirror can map a principal only to Role:NAME."));
     }
     security::check_references(mirror, config)?;
     mirror.properties.retain(|entry| entry.key != PROVIDERS_KEY);
@@ -128,7 +134,7 @@ impl Mirrors {
             let mut plan = Box::pin(self.plan_topics(&link, &source, None)).await?;
             let pins: Vec<Pin> = std::mem::take(&mut plan.pins).into_values().collect();
             let conflict = plan.conflict.take();
-            let mut survey = Box::pin(self.survey(&link, &source, plan)).await?;
+            let (mut survey, idle) = Box::pin(self.survey(&link, &source, plan)).await?;
             // A mirror that already copies the ACLs has a lasting warning, and must be able to get new credentials.
             if old.acls {
                 survey.warnings.append(&mut survey.blockers);
@@ -141,6 +147,13 @@ impl Mirrors {
             }
             if !command.validate_only && !survey.blockers.is_empty() {
                 return Err(MirrorError::invalid(&survey.blockers[0]));
+            }
+            // The mirror can begin with the other topics.
+            let denials = shortened(idle.denials(None));
+            if command.validate_only {
+                survey.blockers.extend(denials);
+            } else {
+                survey.warnings.extend(denials.iter().map(|denial| format!("{RISK}{denial}")));
             }
             let handover = Box::pin(self.plan_rebuild(&link, &source, caller, &mut survey.warnings)).await?;
             if accepts_pins(&command.mirror) {
@@ -194,7 +207,12 @@ impl Mirrors {
         Ok(())
     }
 
-    async fn survey(&self, link: &Link, source: &SourceMetadata, plan: TopicPlan) -> Result<Survey, MirrorError> {
+    async fn survey(
+        &self,
+        link: &Link,
+        source: &SourceMetadata,
+        plan: TopicPlan,
+    ) -> Result<(Survey, IdleAcls), MirrorError> {
         let mut notes = shortened(plan.problems);
         for ((config, reason), topics) in &plan.ignored {
             let remedy = format!("goatQ does not support it ({reason}), so remove it from your topic declarations");
@@ -219,6 +237,7 @@ impl Mirrors {
             topics: plan.create.into_iter().map(|(topic, _)| (topic.name, topic.partitions)).collect(),
             groups: groups.into_iter().map(|(_, group)| group.group_id).collect(),
             not_copied: notes,
+            principals: link.principals.clone(),
             ..Survey::default()
         };
         if plan.adopt.is_some() {
@@ -237,24 +256,25 @@ impl Mirrors {
             }
             Err(error) => survey.warnings.push(format!("the broker settings are not compared: {error}")),
         }
-        let refusal = self.add_acls(&mut survey, link, source).await;
-        survey.blockers.extend(refusal);
+        survey.warnings.extend(origins::warnings(link, source, configs.as_deref().unwrap_or_default()));
+        let idle = self.add_acls(&mut survey, link, source).await;
         self.add_settings(&mut survey, link, source).await?;
         let has_queues = !self.survey_queues(link, source).await.wanted.is_empty();
         let may_exist = |kind| configs.as_ref().map_or(true, |configs| may_have(kind, configs, has_queues));
         let carried = |kind: StateKind| if may_exist(kind) { kind.in_mirror() } else { Carried::Yes };
         survey.not_copied.extend(StateKind::left_behind(carried));
         survey.warnings = shortened(survey.warnings);
-        Ok(survey)
+        Ok((survey, idle))
     }
 
-    /// Also returns why this cluster cannot take the ACLs, if it cannot.
-    async fn add_acls(&self, survey: &mut Survey, link: &Link, source: &SourceMetadata) -> Option<String> {
+    async fn add_acls(&self, survey: &mut Survey, link: &Link, source: &SourceMetadata) -> IdleAcls {
         let (found, steps) = match self.survey_acls(link, source).await {
             Ok(surveyed) => surveyed,
             Err(error) => {
-                survey.not_copied.push(format!("ACLs: {error}"));
-                return None;
+                let is_enforced = self.config.current().security.access.is_some();
+                let effect = if is_enforced { ", and so any new topic" } else { "" };
+                survey.not_copied.push(format!("ACLs{effect}: {error}"));
+                return IdleAcls::default();
             }
         };
         let image = self.applied.image();
@@ -283,9 +303,16 @@ impl Mirrors {
             survey.warnings.extend(note(&what, &Vec::from_iter(names), "use --no-acls to set the ACLs yourself"));
         }
         if !found.acls.is_empty() && self.config.current().security.access.is_none() {
-            return Some(NO_AUTHORIZER.to_owned());
+            survey.blockers.push(NO_AUTHORIZER.to_owned());
+        } else if let Err(error) = found.require_level(&image) {
+            survey.blockers.push(format!("{error} Or leave the ACLs out with --no-acls."));
         }
-        found.require_level(&image).err().map(|error| format!("{error} Or leave the ACLs out with --no-acls."))
+        let idle = self.idle_acls(link, source.format_level, &found.acls);
+        survey.warnings.extend(idle.grants());
+        let is_unused = |role: &String| found.acls.iter().all(|acl| acl.principal != *role);
+        let unused = link.principals.mapped.iter().filter(|(_, role)| is_unused(role)).map(|(from, _)| from);
+        survey.warnings.extend(note("--map-principal matches no ACL", &Vec::from_iter(unused), "check the spelling"));
+        idle
     }
 
     async fn add_settings(&self, survey: &mut Survey, link: &Link, source: &SourceMetadata) -> Result<(), MirrorError> {

@@ -13,6 +13,7 @@
 //! 8. A mirror does not change who has access to a promoted topic, and audits every change of access.
 //! 9. A [reversed](reverse) mirror copies nothing until it has set aside all that the source lacks.
 //! 10. A mirror changes neither the logins of this cluster's nodes, nor a config that names its brokers or places.
+//! 11. A mirror copies no record of a topic while a [DENY for it](denials) cannot apply here, unless that is accepted.
 //!
 //! The other parts of mirrors:
 //!
@@ -30,12 +31,14 @@ mod boundary;
 mod create;
 mod cursor;
 mod defaults;
+mod denials;
 mod fetcher;
 mod gaps;
 mod guardrails;
 mod handover;
 mod link;
 mod offsets;
+mod origins;
 mod promote;
 mod queues;
 mod readers;

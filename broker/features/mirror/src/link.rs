@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
-use goatq_config::internal_topic::InternalTopic;
-use goatq_metadata::decide::mirrors::{CaughtUp, Gaps, MirrorChange};
+use futures_util::future::try_join_all;
+use goatq_config::internal_topic::is_brokers_own;
+use goatq_metadata::decide::mirrors::{CaughtUp, Gaps, MirrorChange, Principals};
 use goatq_metadata::image::MetadataImage;
 use goatq_metadata::record::{MirrorRecord, MirrorTopicRecord, StoppedPartition};
 use goatq_protocol::{PartitionId, Uuid};
@@ -25,6 +26,7 @@ use super::{Mirrors, RETRY_BACKOFF, SYNC_INTERVAL, gaps, reverse, spread};
 
 /// Most messages in one list of problems.
 const MAX_MESSAGES: usize = 100;
+const PARALLEL_CHANGES: usize = 16;
 
 /// Compiles a pattern that must match a whole name.
 pub fn pattern(text: &str) -> Result<Pattern, MirrorError> {
@@ -63,6 +65,7 @@ pub(crate) struct Link {
     topics: Pattern,
     excluded_topics: Pattern,
     pub(crate) groups: Pattern,
+    pub(crate) principals: Principals,
     pub(crate) metadata: watch::Sender<Option<Arc<SourceMetadata>>>,
     /// Notified when the source's metadata appears to be out of date.
     pub(crate) stale: Notify,
@@ -80,7 +83,7 @@ pub(crate) struct Link {
     pub(crate) notes: Mutex<Vec<String>>,
     /// The users, quotas and group configs that the source sent last.
     pub(crate) exported: Mutex<Option<Arc<Exported>>>,
-    /// Held while a group's offsets are read and written, so that older ones cannot overwrite newer ones.
+    /// Held while groups' offsets are read and written, so that older ones cannot overwrite newer ones.
     pub(crate) copying_offsets: tokio::sync::Mutex<()>,
     pub(crate) bytes: AtomicU64,
     /// The number of running fetchers.
@@ -96,6 +99,8 @@ impl Link {
             topics: pattern(&mirror.topics)?,
             excluded_topics: pattern(&mirror.excluded_topics)?,
             groups: pattern(&mirror.groups)?,
+            principals: Principals::of(&mirror)
+                .map_err(|error| MirrorError::invalid(format!("Invalid principals: {error}.")))?,
             mirror,
             metadata: watch::Sender::new(None),
             stale: Notify::new(),
@@ -115,8 +120,7 @@ impl Link {
 
     /// Returns whether the mirror copies a topic of this name.
     pub(crate) fn selects(&self, topic: &str) -> bool {
-        let is_internal = InternalTopic::from_name(topic).is_some() || topic == "__remote_log_metadata";
-        !is_internal && self.topics.matches(topic) && !self.excluded_topics.matches(topic)
+        !is_brokers_own(topic) && self.topics.matches(topic) && !self.excluded_topics.matches(topic)
     }
 
     /// Reads the source's metadata and publishes it to the loops.
@@ -200,8 +204,10 @@ async fn record_stops(mirrors: &Mirrors, link: &Link) -> Result<(), MirrorError>
         }
         is_new
     });
-    for (topic_id, partitions) in topics {
-        mirrors.change(link.mirror.id, MirrorChange::Stop(topic_id, partitions)).await?;
+    let mut changes = topics.into_iter().map(|(topic_id, partitions)| MirrorChange::Stop(topic_id, partitions));
+    while changes.len() > 0 {
+        try_join_all(changes.by_ref().take(PARALLEL_CHANGES).map(|change| mirrors.change(link.mirror.id, change)))
+            .await?;
     }
     Ok(())
 }
@@ -215,7 +221,7 @@ async fn copy_topics_and_acls(mirrors: &Mirrors, link: &Link) {
         let mut access = Copied::default();
         if mirrors.applied.image().brokers.unfenced().map(|broker| broker.id).min() == Some(mirrors.node_id) {
             access = mirrors.copy_access(link, &metadata).await;
-            topics = mirrors.copy_topics(link, &metadata, None).await.map(|copied| {
+            topics = mirrors.copy_topics(link, &metadata, None, &access).await.map(|copied| {
                 risks = copied.risks;
                 copied.problems
             });
@@ -290,12 +296,18 @@ fn assign(
     };
     link.progress.lock().retain(|id, _| led(id).is_some());
     let mut assignments: BTreeMap<HostPort, Assignment> = BTreeMap::new();
+    let idle = mirrors.idle_copies(link, source.format_level, image);
     for topic in image.topics.mirrors().read_only_topics_of(link.mirror.id) {
+        let denial = idle.stops(&topic.name);
         let count = image.topics.by_id(&topic.topic_id).map_or(0, |topic| topic.partition_count());
         for id in (0..count).map(|index| (topic.topic_id, index)) {
             let Some(leader_epoch) = led(&id).map(|partition| partition.leader_epoch) else { continue };
             let Some(partition) = mirrors.partitions.get_by_id(id.0, id.1) else { continue };
             if topic.stop_reason(id.1).is_some() || link.stops.lock().contains_key(&id) {
+                continue;
+            }
+            if let Some(denial) = &denial {
+                link.set_fault(id, leader_epoch, MirrorState::Retrying, denial.clone());
                 continue;
             }
             match locate(source, topic, id.1) {

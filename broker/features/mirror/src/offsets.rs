@@ -1,15 +1,16 @@
 //! Copies the offsets of the groups that this broker coordinates.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytestring::ByteString;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join_all, try_join_all};
 use goatq_config::internal_topic::InternalTopic;
 use goatq_config::queue::GroupQueue;
 use goatq_coordinator::group::error::GroupError;
 use goatq_coordinator::group::request::{
     CommitRequest, FetchRequest, FetchedOffset, OffsetToCommit, TopicOutcomes, TopicToCommit,
 };
+use goatq_net::pipelines::WIDTH;
 use goatq_protocol::message::list_groups::ListedGroup;
 use goatq_protocol::message::offset_fetch::{OffsetFetchResponsePartition, OffsetFetchResponseTopic};
 use goatq_protocol::message::{ListGroupsRequest, OffsetFetchRequest};
@@ -26,9 +27,26 @@ use super::status::end_offsets;
 use super::{Mirrors, queues};
 
 /// Offsets per commit. With 4 KiB of metadata each, they fit into one batch.
-pub(crate) const OFFSETS_PER_COMMIT: usize = 200;
+const OFFSETS_PER_COMMIT: usize = 200;
 /// How often an unchanged offset is committed again within `offsets.retention.minutes`.
 const RENEWALS_PER_RETENTION: u32 = 100;
+
+/// One round of copying offsets.
+struct Round<'a> {
+    link: &'a Link,
+    ends: EndOffsets,
+    /// The share groups that are copied as queues.
+    queues: BTreeSet<String>,
+    require_stable: bool,
+}
+
+/// What became of one group.
+struct CopiedGroup {
+    /// Whether it has offsets in the topics of the round.
+    is_read: bool,
+    /// Whether they differed.
+    written: Result<bool, MirrorError>,
+}
 
 /// Lists the mirror's groups with their coordinators in the source. Adds to `problems` if the list may be incomplete.
 pub(crate) async fn list_groups(
@@ -41,8 +59,9 @@ pub(crate) async fn list_groups(
         problems.push("a group coordinator of the source is offline".to_owned());
     }
     let mut groups = Vec::new();
-    for address in source.brokers.values() {
-        let response = link.source.send(address, &ListGroupsRequest::default(), 5).await;
+    let request = &ListGroupsRequest::default();
+    let responses = join_all(source.brokers.values().map(|address| link.source.send(address, request, 5))).await;
+    for (address, response) in source.brokers.values().zip(responses) {
         match response.and_then(|response| check(response.error_code, "its groups").map(|()| response.groups)) {
             Ok(listed) => groups.extend(listed.into_iter().map(|group| (address.clone(), group))),
             Err(error) => problems.push(format!("cannot list groups: {error}")),
@@ -134,41 +153,53 @@ impl Mirrors {
                 ends.remove(&topic.name);
             }
         }
-        for (address, group) in groups {
+        let round = Round { link, ends, queues, require_stable };
+        for groups in groups.chunks(WIDTH) {
             let _copying = link.copying_offsets.lock().await;
-            let (is_read, written) = if is_share_group(&group) && queues.contains(&*group.group_id) {
-                let topics = GroupQueue::of(&self.applied.image(), &group.group_id).topics;
-                let written = Box::pin(self.copy_queue(link, (&address, &group.group_id), &ends)).await;
-                (topics.iter().any(|topic| ends.contains_key(topic.as_str())), written)
-            } else if is_share_group(&group) {
-                match read_starts(link, &address, &group.group_id, Some(&ends)).await {
-                    Ok(starts) => {
-                        let copy = self.copy_start_offsets(link, (&address, &group.group_id), &starts, &ends);
-                        (!starts.is_empty(), Box::pin(copy).await)
-                    }
-                    Err(error) => (false, Err(error)),
+            let copies = groups.iter().map(|(address, group)| Box::pin(self.copy_group(&round, address, group)));
+            for ((_, group), CopiedGroup { is_read, written }) in groups.iter().zip(try_join_all(copies).await?) {
+                let id = group.group_id.clone();
+                if is_read && !["", "Empty", "Dead"].contains(&&*group.group_state) {
+                    copied.active.push(id.clone());
                 }
-            } else {
-                let group_id = group.group_id.clone();
-                let request = OffsetFetchRequest { group_id, topics: None, require_stable, groups: Vec::new() };
-                let mut response = link.source.send(&address, &request, 7).await?;
-                response.topics.retain(|topic| ends.contains_key(&topic.name));
-                let written = match check(response.error_code, "its offsets") {
-                    Ok(()) => self.write_offsets(&group.group_id, &response.topics, &ends).await,
-                    Err(error) => Err(error),
-                };
-                (!response.topics.is_empty(), written)
-            };
-            let ListedGroup { group_id, group_state, .. } = group;
-            if is_read && !["", "Empty", "Dead"].contains(&&*group_state) {
-                copied.active.push(group_id.clone());
-            }
-            match written {
-                Ok(changed) => copied.changed.extend(changed.then_some(group_id)),
-                Err(error) => copied.problems.push(format!("group {:.200}: {error}", &*group_id)),
+                match written {
+                    Ok(changed) => copied.changed.extend(changed.then_some(id)),
+                    Err(error) => copied.problems.push(format!("group {:.200}: {error}", &*id)),
+                }
             }
         }
         Ok(copied)
+    }
+
+    /// Fails only if the group's coordinator in the source does not respond.
+    async fn copy_group(
+        &self,
+        round: &Round<'_>,
+        address: &HostPort,
+        group: &ListedGroup,
+    ) -> Result<CopiedGroup, MirrorError> {
+        let Round { link, ends, queues, require_stable } = round;
+        let id = &group.group_id;
+        if is_share_group(group) && queues.contains(&**id) {
+            let topics = GroupQueue::of(&self.applied.image(), id).topics;
+            let is_read = topics.iter().any(|topic| ends.contains_key(topic.as_str()));
+            return Ok(CopiedGroup { is_read, written: Box::pin(self.copy_queue(link, (address, id), ends)).await });
+        }
+        if is_share_group(group) {
+            let starts = read_starts(link, address, id, Some(ends)).await;
+            let is_read = starts.as_ref().is_ok_and(|starts| !starts.is_empty());
+            let copy = async { self.copy_start_offsets(link, (address, id), &starts?, ends).await };
+            return Ok(CopiedGroup { is_read, written: Box::pin(copy).await });
+        }
+        let require_stable = *require_stable;
+        let request = OffsetFetchRequest { group_id: id.clone(), topics: None, require_stable, groups: Vec::new() };
+        let mut response = link.source.send(address, &request, 7).await?;
+        response.topics.retain(|topic| ends.contains_key(&topic.name));
+        let written = match check(response.error_code, "its offsets") {
+            Ok(()) => self.write_offsets(id, &response.topics, ends).await,
+            Err(error) => Err(error),
+        };
+        Ok(CopiedGroup { is_read: !response.topics.is_empty(), written })
     }
 
     /// Commits the offsets that differ or are due for renewal. Returns whether any differed.
@@ -180,7 +211,9 @@ impl Mirrors {
     ) -> Result<bool, MirrorError> {
         let interval = self.config.current().offsets.retention / RENEWALS_PER_RETENTION;
         let due_ms = self.clock.wall_ms().saturating_sub(i64::try_from(interval.as_millis()).unwrap_or(i64::MAX));
-        let mut changed = false;
+        let mut commits = Vec::new();
+        let mut differs = false;
+        let mut is_behind = false;
         for topic in topics {
             let (Some(topic_id), Some(ends)) = (self.applied.image().topics.id_of(&topic.name), ends.get(&topic.name))
             else {
@@ -193,7 +226,6 @@ impl Mirrors {
             let local: BTreeMap<_, _> =
                 local.into_iter().flat_map(|topic| topic.offsets).map(|offset| (offset.partition, offset)).collect();
             let mut offsets = Vec::new();
-            let mut differs = false;
             for source in &topic.partitions {
                 if source.error_code == ErrorCode::UnstableOffsetCommit.code() {
                     return Err(MirrorError::unavailable(
@@ -206,43 +238,52 @@ impl Mirrors {
                 differs |= moved.is_some();
                 offsets.extend(moved.or_else(|| renewal(local.get(&index)?, due_ms)));
             }
-            let is_behind =
-                offsets.iter().any(|new| local.get(&new.partition).is_none_or(|old| old.offset < new.offset));
-            for offsets in offsets.chunks(OFFSETS_PER_COMMIT) {
-                match self
-                    .commit(group, TopicToCommit { topic: topic.name.clone(), topic_id, offsets: offsets.to_vec() })
-                    .await
-                {
-                    Ok(()) => changed |= differs,
-                    Err(GroupError::UnknownMember) if is_behind => {
-                        return Err(MirrorError::unavailable(
-                            "it has members in this cluster and is further on the source; stop them",
-                        ));
-                    }
-                    Err(GroupError::UnknownMember) => {}
-                    Err(error) => return Err(MirrorError::unavailable(error)),
-                }
-            }
+            is_behind |= offsets.iter().any(|new| local.get(&new.partition).is_none_or(|old| old.offset < new.offset));
+            commits.push(TopicToCommit { topic: topic.name.clone(), topic_id, offsets });
         }
-        Ok(changed)
+        match self.commit(group, &commits).await {
+            Ok(()) => Ok(differs),
+            Err(GroupError::UnknownMember) if is_behind => {
+                Err(MirrorError::unavailable("it has members in this cluster and is further on the source; stop them"))
+            }
+            Err(GroupError::UnknownMember) => Ok(false),
+            Err(error) => Err(MirrorError::unavailable(error)),
+        }
     }
 
-    pub(crate) async fn commit(&self, group: &ByteString, topic: TopicToCommit) -> Result<(), GroupError> {
-        if !self.applied.image().topics.mirrors().is_read_only(topic.topic_id) {
-            return Ok(());
+    /// Commits a group's offsets in those of the topics that are still read-only.
+    pub(crate) async fn commit(&self, group: &ByteString, topics: &[TopicToCommit]) -> Result<(), GroupError> {
+        for mut topics in commits_of(topics) {
+            topics.retain(|topic| self.applied.image().topics.mirrors().is_read_only(topic.topic_id));
+            if topics.is_empty() {
+                continue;
+            }
+            let request = CommitRequest {
+                group: group.clone(),
+                member: ByteString::new(),
+                instance: None,
+                generation: -1,
+                retention_ms: None,
+                supports_group_not_found: true,
+                transaction: None,
+                topics,
+            };
+            first_error(self.groups.commit(Holder::default(), request).await?)?;
         }
-        let request = CommitRequest {
-            group: group.clone(),
-            member: ByteString::new(),
-            instance: None,
-            generation: -1,
-            retention_ms: None,
-            supports_group_not_found: true,
-            transaction: None,
-            topics: vec![topic],
-        };
-        first_error(self.groups.commit(Holder::default(), request).await?)
+        Ok(())
     }
+}
+
+/// Divides offsets into commits of [`OFFSETS_PER_COMMIT`].
+fn commits_of(topics: &[TopicToCommit]) -> Vec<Vec<TopicToCommit>> {
+    let all = Vec::from_iter(topics.iter().flat_map(|topic| topic.offsets.iter().map(move |offset| (topic, offset))));
+    let of_topic = |offsets: &[(&TopicToCommit, &OffsetToCommit)]| TopicToCommit {
+        topic: offsets[0].0.topic.clone(),
+        topic_id: offsets[0].0.topic_id,
+        offsets: offsets.iter().map(|(_, offset)| (*offset).clone()).collect(),
+    };
+    let commits = all.chunks(OFFSETS_PER_COMMIT);
+    commits.map(|commit| commit.chunk_by(|a, b| a.0.topic_id == b.0.topic_id).map(of_topic).collect()).collect()
 }
 
 pub(crate) fn first_error(outcomes: TopicOutcomes) -> Result<(), GroupError> {

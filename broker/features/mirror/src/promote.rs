@@ -15,7 +15,9 @@ use goatq_metadata::decide::mirrors::reversal::Circumstances;
 use goatq_protocol::message::ListTransactionsRequest;
 use goatq_protocol::message::list_offsets::{EARLIEST_TIMESTAMP, LATEST_TIMESTAMP};
 use goatq_protocol::{ErrorCode, Uuid};
-use goatq_rpc::mirror::{CopiedOffsets, MirrorCall, MirrorError, MirrorState, PartitionReport, Promote, Promotion};
+use goatq_rpc::mirror::{
+    CopiedOffsets, MirrorCall, MirrorError, MirrorState, PartitionReport, Promote, Promotion, RISK,
+};
 use goatq_runtime::re2::Pattern;
 use tokio::time::{sleep, timeout};
 
@@ -197,6 +199,10 @@ impl Attempt<'_> {
     async fn accept_as_is(&mut self) {
         self.select().await;
         self.warnings.extend(self.mirrors.gather(self.link.mirror.id).await.notes);
+        let level = self.link.metadata.borrow().as_ref().and_then(|source| source.format_level);
+        let idle = self.mirrors.idle_copies(self.link, level, &self.mirrors.applied.image());
+        let names: BTreeSet<_> = self.partitions.iter().map(|report| &report.status.topic).collect();
+        self.warnings.extend(names.into_iter().filter_map(|it| Some(format!("{RISK}topic {it}: {}", idle.stops(it)?))));
         self.warnings.extend(reverse::incomplete_copies(&self.mirrors.applied.image(), self.link, &self.partitions));
         self.warnings.extend(self.partitions.iter().filter_map(|report| match report.status.lag {
             _ if report.status.state == MirrorState::Stopped => Some(about(report, report.status.message.as_deref()?)),
@@ -251,8 +257,8 @@ impl Attempt<'_> {
     async fn copy_metadata(&self) -> Result<(Arc<SourceMetadata>, Vec<String>), Blockers> {
         let source = self.link.refresh().await?;
         let access = self.mirrors.copy_access(self.link, &source).await;
-        require_none(access.problems)?;
-        let topics = self.mirrors.copy_topics(self.link, &source, self.only).await?;
+        require_none(access.problems.clone())?;
+        let topics = self.mirrors.copy_topics(self.link, &source, self.only, &access).await?;
         require_none(topics.problems)?;
         Ok((source, [topics.risks, access.defects, access.notes].concat()))
     }
@@ -281,9 +287,8 @@ impl Attempt<'_> {
             comparisons.push(async move {
                 let wanted: Vec<_> =
                     reports.iter().map(|r| (r.status.topic.clone(), r.status.partition, r.source_epoch)).collect();
-                let mut connection = self.link.source.connect(address).await?;
-                let starts = connection.list_offsets(&wanted, EARLIEST_TIMESTAMP).await?;
-                let ends = connection.list_offsets(&wanted, LATEST_TIMESTAMP).await?;
+                let starts = self.link.source.list_offsets(address, &wanted, EARLIEST_TIMESTAMP).await?;
+                let ends = self.link.source.list_offsets(address, &wanted, LATEST_TIMESTAMP).await?;
                 let differences = reports.iter().filter_map(|report| {
                     match [&starts, &ends]
                         .map(|offsets| offsets.get(&report.status.topic)?.get(&report.status.partition))
@@ -306,8 +311,8 @@ impl Attempt<'_> {
         let ids = self.mirrors.applied.image().topics.mirrors().producer_ids();
         let Some(ids) = ids.filter(|_| !unexplained.is_empty()) else { return Ok(()) };
         let request = ListTransactionsRequest { state_filters: vec!["Ongoing".into()], ..Default::default() };
-        for address in source.brokers.values() {
-            let response = match self.link.source.send(address, &request, 0).await {
+        for response in join_all(source.brokers.values().map(|it| self.link.source.send(it, &request, 0))).await {
+            let response = match response {
                 Err(error) if error.code == ErrorCode::UnsupportedVersion.code() => continue,
                 response => response?,
             };

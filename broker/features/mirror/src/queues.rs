@@ -6,10 +6,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytestring::ByteString;
+use futures_util::future::{join_all, try_join_all};
 use goatq_config::queue::{GroupQueue, TopicQueue, pause, registry};
 use goatq_coordinator::share::state::ShareKey;
 use goatq_metadata::decide::mirrors::copied_settings;
 use goatq_metadata::image::{ConfigKind, ConfigResource, MetadataImage, TopicImage};
+use goatq_net::pipelines::WIDTH;
 use goatq_protocol::{ErrorCode, Uuid};
 use goatq_rpc::mirror::{EndOffsets, MirrorError};
 use goatq_rpc::queue_backlog::{EXPORT, QueueBacklogRequest, QueueSnapshot, VERSION};
@@ -22,6 +24,9 @@ use super::share_groups::{GroupConfigs, Starts, read_configs, read_starts};
 use super::source::{SourceMetadata, check};
 
 type Values = BTreeMap<String, String>;
+
+/// How many partitions of a queue are copied at once. The state of each may take megabytes.
+const PARALLEL_EXPORTS: usize = 8;
 
 /// A share group of the source.
 struct SourceGroup {
@@ -92,7 +97,7 @@ impl SourceGroup {
         let start = self.starts.get(&request.topic).and_then(|starts| starts.get(&request.partition));
         let Some(&end_offset) = start else { return Ok(None) };
         if self.exports {
-            let response = link.source.send_private(coordinator, &request, VERSION).await?;
+            let response = link.source.send_as(coordinator, &request, VERSION).await?;
             // The source is below format level 3.
             if response.error_code != ErrorCode::InvalidRequest.code() {
                 return check(response.error_code, &request.topic).map(|()| response.snapshot);
@@ -108,12 +113,18 @@ impl Mirrors {
         let mut found = SourceQueues::default();
         let mut problems = Vec::new();
         // The copying of offsets reports these problems.
-        let groups = list_groups(link, source, &mut problems).await;
+        let mut groups = list_groups(link, source, &mut problems).await;
         found.is_complete = problems.is_empty();
-        for (coordinator, group) in groups.into_iter().filter(|(_, group)| is_share_group(group)) {
+        groups.retain(|(_, group)| is_share_group(group));
+        let mut read = Vec::new();
+        for groups in groups.chunks(WIDTH) {
+            let reads = groups.iter().map(|(coordinator, group)| read_group(link, coordinator, &group.group_id));
+            read.extend(join_all(reads).await.into_iter().map(|group| group.map(|group| group.into_queue(&image))));
+        }
+        for ((_, group), configs) in groups.iter().zip(read) {
             let name = &*group.group_id;
-            let configs = match read_group(link, &coordinator, &group.group_id).await {
-                Ok(group) => group.into_queue(&image),
+            let configs = match configs {
+                Ok(configs) => configs,
                 Err(error) => {
                     found.is_complete = false;
                     found.notes.push(format!("cannot tell whether share group {name:.200} is a queue: {error}"));
@@ -176,17 +187,19 @@ impl Mirrors {
             } else if self.shares.start_queue(group, topic).await.map_err(MirrorError::unavailable)? {
                 return Err(MirrorError::unavailable("it has workers in this cluster; stop them until the promotion"));
             }
-            for (&partition, &end) in ends {
-                let group = group.clone();
-                let name = topic.name.clone();
+            let source = &source;
+            let copy = |(&partition, &end): (&i32, &i64)| async move {
                 let key = ShareKey { group: group.clone(), topic: topic.id, partition };
+                let (group, name) = (group.clone(), topic.name.clone());
                 let request =
                     QueueBacklogRequest { operation: EXPORT, group, topic: name, partition, ..Default::default() };
-                if let Some(snapshot) = source.snapshot((link, coordinator), request).await?
-                    && follows(topic.id)
-                {
-                    changed |= self.shares.import(key, snapshot, end).await.map_err(MirrorError::unavailable)?;
+                match source.snapshot((link, coordinator), request).await?.filter(|_| follows(topic.id)) {
+                    Some(snapshot) => self.shares.import(key, snapshot, end).await.map_err(MirrorError::unavailable),
+                    None => Ok(false),
                 }
+            };
+            for partitions in Vec::from_iter(ends).chunks(PARALLEL_EXPORTS) {
+                changed |= try_join_all(partitions.iter().copied().map(copy)).await?.contains(&true);
             }
         }
         Ok(changed)

@@ -6,7 +6,7 @@ use bytestring::ByteString;
 use goatq_config::check::list_items;
 use goatq_config::key::{Key, Kind, Scope, Status};
 use goatq_config::layers::Source;
-use goatq_config::{describe, table};
+use goatq_config::{describe, foreign, table};
 use goatq_metadata::image::ConfigKind;
 use goatq_protocol::message::describe_configs::{
     DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResourceResult,
@@ -38,10 +38,12 @@ const FEWER_RECORDS: &str = "topics without a value of their own keep fewer reco
 const MIN_ISR: &str = "First lower the topics' min.insync.replicas to fit, or writes with acks=all can fail";
 const TIMESTAMPS: &str = "topics without a value of their own refuse timestamps that the source accepts";
 
-/// Prefixes of further keys that clients notice. They are compared if the source's operator has set them.
-const CLIENT_KEYS: &str = "connections.max. delegation.token. fetch.max. group. log.cleaner.enable max.connection \
-    offset.metadata. producer.id. remote.log.storage.system. replica.selector. sasl.enabled. sasl.kerberos. \
-    sasl.oauthbearer. socket.request. ssl.client.auth ssl.principal. transactional.id.";
+/// Prefixes of further keys that clients notice. Their defaults differ between releases too.
+const CLIENT_KEYS: &str = "connections.max. fetch.max. group. log.cleaner.enable max.connection offset.metadata. \
+    producer.id. socket.request. transactional.id.";
+/// The same for features that are off by default. These are compared if the source's operator has set them.
+const FEATURE_KEYS: &str = "delegation.token. remote.log.storage.system. replica.selector. sasl.enabled. \
+    sasl.kerberos. sasl.oauthbearer. ssl.client.auth ssl.principal.";
 
 /// Each key, with when it is weaker here and what follows from that.
 const SETTINGS: [(&str, Weaker, &str); 23] = [
@@ -90,6 +92,7 @@ pub(crate) async fn read(
         check(result.error_code, "its broker configs; grant DescribeConfigs on the cluster")?;
         configs.extend(result.configs);
     }
+    foreign::translate_broker(&mut configs);
     Ok(configs)
 }
 
@@ -109,9 +112,11 @@ pub(crate) fn compared_values(configs: &[DescribeConfigsResourceResult]) -> Brok
     let mut values = BrokerValues::new();
     for config in configs {
         let name = &*config.name;
+        let is_among = |prefixes: &str| prefixes.split(' ').any(|prefix| name.starts_with(prefix));
         let is_compared = SETTINGS.iter().any(|(key, ..)| *key == name)
             || !units(name).is_empty()
-            || (is_explicit(config) && CLIENT_KEYS.split(' ').any(|prefix| name.starts_with(prefix)));
+            || is_among(CLIENT_KEYS)
+            || (is_explicit(config) && is_among(FEATURE_KEYS));
         if is_compared && let Some(value) = config.value.as_deref().or(config.is_sensitive.then_some(HIDDEN)) {
             values.insert(name.to_owned(), value.to_owned());
         }

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use bytestring::ByteString;
+use futures_util::future::join_all;
 use goatq_config::schemas::TOPIC;
 use goatq_metadata::image::TopicImage;
 use goatq_protocol::ErrorCode;
@@ -21,6 +22,9 @@ use super::topics::TopicPlan;
 const READ_BYTES: i32 = 1 << 20;
 /// How much of a topic is searched for ids, besides its subjects.
 const SAMPLE_BYTES: i32 = 16 << 10;
+/// How many samples are read at once. Each has at least one whole batch.
+const PARALLEL_TOPICS: usize = 16;
+const PARALLEL_PARTITIONS: usize = 4;
 
 /// A response may end within a batch.
 fn whole_batches(records: &Bytes) -> Vec<Batch> {
@@ -87,10 +91,12 @@ async fn conflict_in(link: &Link, source: &SourceMetadata, topic: &str, conflict
     if let Some(id) = conflicts.of_topic(topic) {
         return Some(id);
     }
-    for partition in &source.topics.get(topic)?.partitions {
+    for partitions in source.topics.get(topic)?.partitions.chunks(PARALLEL_PARTITIONS) {
+        let reads =
+            partitions.iter().map(|it| read_source(link, source, (topic, it.partition_index), None, SAMPLE_BYTES));
         // The mirror reports a partition that it cannot read.
-        let read = read_source(link, source, (topic, partition.partition_index), None, SAMPLE_BYTES).await;
-        if let Some((batches, _)) = read.ok().filter(|(batches, _)| !batches.is_empty()) {
+        if let Some((batches, _)) = join_all(reads).await.into_iter().flatten().find(|(batches, _)| !batches.is_empty())
+        {
             return batches.iter().find_map(|batch| conflicts.in_batch(batch));
         }
     }
@@ -123,8 +129,10 @@ impl Mirrors {
             }
         };
         let mut found: Vec<(ByteString, i32)> = Vec::new();
-        for (topic, _) in &plan.create {
-            found.extend(conflict_in(link, source, &topic.name, &conflicts).await.map(|id| (topic.name.clone(), id)));
+        for topics in plan.create.chunks(PARALLEL_TOPICS) {
+            let ids =
+                join_all(topics.iter().map(|(topic, _)| conflict_in(link, source, &topic.name, &conflicts))).await;
+            found.extend(topics.iter().zip(ids).filter_map(|((topic, _), id)| Some((topic.name.clone(), id?))));
         }
         plan.create.retain(|(topic, _)| found.iter().all(|(name, _)| *name != topic.name));
         plan.conflict = note(

@@ -2,7 +2,8 @@
 //!
 //! They come from a client, which also chooses the source. So that it cannot have the broker's files or identity sent
 //! there, a setting may name a secret on the broker, or a URL, only if the broker's static config lists it. That
-//! includes references to the broker's config providers, which the metadata keeps and each broker resolves.
+//! includes the broker's AWS identity, and references to its config providers, which the metadata keeps and each
+//! broker resolves.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +18,7 @@ use goatq_rpc::mirror::{MirrorError, is_secret};
 use goatq_security::Properties;
 use goatq_security::client::{ClientSecurity, ClientSecurityError};
 use goatq_security::providers::PROVIDERS_KEY;
-use goatq_security::sasl::jaas;
+use goatq_security::sasl::{iam, jaas};
 use parking_lot::Mutex;
 
 const ALLOWED: &str = "mirror.allowed.credentials";
@@ -114,6 +115,15 @@ impl ClientSettings for SourceSettings {
         resolve(&self.mirror, &self.config, &self.host).map_err(|error| error.message)
     }
 
+    fn load(&self, properties: &Properties) -> Result<ClientSecurity, ClientSecurityError> {
+        ClientSecurity::with_aws(properties, &|| {
+            if !is_listed(&self.config, iam::MECHANISM, &self.host) {
+                return Err(unlisted(iam::MECHANISM, &self.host).message);
+            }
+            goatq_objects::ambient_aws_keys()
+        })
+    }
+
     fn explain(&self, error: &ClientSecurityError) -> String {
         let is_declared = |(_, provider): (&str, &str)| self.config.settings().references.declares(provider);
         let has_references = self.mirror.properties.iter().filter(|entry| is_secret(&entry.key)).any(|entry| {
@@ -126,13 +136,19 @@ impl ClientSettings for SourceSettings {
     }
 }
 
+fn is_listed(config: &LiveConfig, value: &str, host: &str) -> bool {
+    let allows = |entry: &str| entry == value || entry.rsplit_once('@') == Some((value, host));
+    config.with_layers(|layers| layers.list(ALLOWED).any(allows))
+}
+
+fn unlisted(what: &str, host: &str) -> MirrorError {
+    invalid(format!("{what} must be listed in {ALLOWED} on every broker, for {host}"))
+}
+
 /// Returns the client properties for a connection to `host`. Blocks.
 fn resolve(mirror: &MirrorRecord, config: &LiveConfig, host: &str) -> Result<Properties, MirrorError> {
-    let is_listed = |value: &str| {
-        let allows = |entry: &str| entry == value || entry.rsplit_once('@') == Some((value, host));
-        config.with_layers(|layers| layers.list(ALLOWED).any(allows))
-    };
-    let unlisted = |what: &str| invalid(format!("{what} must be listed in {ALLOWED} on every broker, for {host}"));
+    let is_listed = |value: &str| is_listed(config, value, host);
+    let unlisted = |what: &str| unlisted(what, host);
     let mut properties = Properties::new();
     for entry in &mirror.properties {
         let key = &*entry.key;

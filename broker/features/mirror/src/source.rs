@@ -1,14 +1,18 @@
 //! A client of the source cluster. It sends only requests that read.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::Duration;
 
+use bytes::Bytes;
 use bytestring::ByteString;
+use futures_util::future::{BoxFuture, try_join_all};
 use goatq_metadata::format::FORMAT_FEATURE;
 use goatq_metadata::record::MirrorRecord;
 use goatq_net::client::{Client, ClientError};
+use goatq_net::pipelines::{self, Frame, Pipelines};
 use goatq_net::pool::{ConnectionPool, Resend};
 use goatq_net::{Transport, dialer};
 use goatq_protocol::client::ClientCodec;
@@ -34,7 +38,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) const READ_TIMEOUT: Duration = Duration::from_secs(15);
 const MAX_RESPONSE_BYTES: usize = 256 << 20;
 /// Idle connections kept per source broker.
-const MAX_IDLE_CONNECTIONS: usize = 3;
+const MAX_IDLE_CONNECTIONS: usize = pipelines::CONNECTIONS + 1;
 /// The first Metadata version with leader epochs, from Kafka 2.1.
 const MIN_METADATA_VERSION: i16 = 7;
 const LIST_OFFSETS_VERSION: i16 = 7;
@@ -67,6 +71,8 @@ pub(crate) struct SourceMetadata {
     /// The broker that sent this metadata.
     pub(crate) origin: HostPort,
     pub(crate) brokers: BTreeMap<i32, HostPort>,
+    /// That broker's format level, or `None` if it is not goatQ.
+    pub(crate) format_level: Option<i16>,
     /// The partitions of each topic are in order.
     pub(crate) topics: BTreeMap<ByteString, MetadataResponseTopic>,
 }
@@ -82,7 +88,7 @@ impl SourceMetadata {
             Some((topic.name.clone()?, topic))
         });
         let cluster_id = response.cluster_id.unwrap_or_default();
-        Self { cluster_id, origin, brokers: brokers.collect(), topics: topics.collect() }
+        Self { cluster_id, origin, format_level: None, brokers: brokers.collect(), topics: topics.collect() }
     }
 
     pub(crate) fn partition(&self, topic: &str, index: i32) -> Option<&MetadataResponsePartition> {
@@ -97,23 +103,29 @@ impl SourceMetadata {
     }
 }
 
+/// Returns the newest version that a broker supports, up to `max_version`.
+fn version_of<R: Request>(versions: &[ApiVersion], max_version: i16) -> Result<i16, MirrorError> {
+    let min_version = if R::KEY == ApiKey::Metadata { MIN_METADATA_VERSION } else { R::VERSIONS.min };
+    let api = versions.iter().find(|api| api.api_key == R::KEY.code());
+    let Some(api) = api.filter(|api| api.max_version >= min_version && api.min_version <= max_version) else {
+        let message = format!("the source does not support {} versions {min_version} to {max_version}", R::KEY);
+        return Err(MirrorError::new(ErrorCode::UnsupportedVersion, message));
+    };
+    Ok(api.max_version.min(max_version))
+}
+
 /// A connection to one source broker. It is unusable after an error.
 pub(crate) struct Connection {
     client: Client,
     address: HostPort,
-    versions: Vec<ApiVersion>,
+    versions: Arc<[ApiVersion]>,
 }
 
 impl Connection {
     /// Sends a request in the newest version that the broker supports, up to `max_version`.
     pub(crate) async fn send<R: Request>(&mut self, request: &R, max_version: i16) -> Result<R::Response, MirrorError> {
-        let min_version = if R::KEY == ApiKey::Metadata { MIN_METADATA_VERSION } else { R::VERSIONS.min };
-        let api = self.versions.iter().find(|api| api.api_key == R::KEY.code());
-        let Some(api) = api.filter(|api| api.max_version >= min_version && api.min_version <= max_version) else {
-            let message = format!("the source does not support {} versions {min_version} to {max_version}", R::KEY);
-            return Err(MirrorError::new(ErrorCode::UnsupportedVersion, message));
-        };
-        self.client.call(request, api.max_version.min(max_version)).await.map_err(|error| match error {
+        let version = version_of::<R>(&self.versions, max_version)?;
+        self.client.call(request, version).await.map_err(|error| match error {
             ClientError::Io(_) if R::KEY == ApiKey::Metadata => {
                 failure(&self.address, format!("{error}; {SECURITY_HINT}"))
             }
@@ -162,6 +174,10 @@ pub(crate) struct Source {
     /// The brokers in the last metadata, in the order in which to try them next.
     known: Mutex<Vec<HostPort>>,
     pool: ConnectionPool<HostPort, Connection>,
+    pipelines: Pipelines<HostPort, MirrorError>,
+    /// Those of each broker's newest connection.
+    versions: Mutex<BTreeMap<HostPort, Arc<[ApiVersion]>>>,
+    correlation_id: AtomicI32,
 }
 
 impl Source {
@@ -172,8 +188,26 @@ impl Source {
             bootstrap.ok_or_else(|| MirrorError::invalid("The source must be a comma-separated list of host:port."))?;
         let credentials = SourceCredentials::new(mirror.clone(), mirrors.config.clone(), mirrors.reloads.clone());
         let transport = mirrors.transport.clone();
-        let pool = ConnectionPool::new(MAX_IDLE_CONNECTIONS);
-        Ok(Self { mirror, credentials, transport, bootstrap, known: Mutex::default(), pool })
+        Ok(Self {
+            mirror,
+            credentials,
+            transport,
+            bootstrap,
+            known: Mutex::default(),
+            pool: ConnectionPool::new(MAX_IDLE_CONNECTIONS),
+            pipelines: Pipelines::default(),
+            versions: Mutex::default(),
+            correlation_id: AtomicI32::new(0),
+        })
+    }
+
+    fn codec(&self) -> ClientCodec {
+        ClientCodec::new(format!("goatq-mirror-{}", self.mirror.name))
+    }
+
+    /// Returns the oldest version of an API on a broker that the mirror has connected to.
+    pub(crate) fn oldest_version(&self, address: &HostPort, key: ApiKey) -> Option<i16> {
+        Some(self.versions.lock().get(address)?.iter().find(|api| api.api_key == key.code())?.min_version)
     }
 
     /// Opens a connection.
@@ -183,16 +217,58 @@ impl Source {
         let stream =
             stream.map_err(|_| failure(address, "timed out connecting"))?.map_err(|error| failure(address, error))?;
         let stream = dialer::secure(stream, &address.host, &security).await.map_err(|error| failure(address, error))?;
-        let codec = ClientCodec::new(format!("goatq-mirror-{}", self.mirror.name));
+        let codec = self.codec();
         let mut client = Client { stream, codec, read_timeout: READ_TIMEOUT, max_response_bytes: MAX_RESPONSE_BYTES };
         let response = client.call(&ApiVersionsRequest::default(), 0).await;
         let response = response.map_err(|error| failure(address, format!("{error}; {SECURITY_HINT}")))?;
         check(response.error_code, ApiKey::ApiVersions)?;
-        Ok(Connection { client, address: address.clone(), versions: response.api_keys })
+        let versions = Arc::<[_]>::from(response.api_keys);
+        self.versions.lock().insert(address.clone(), versions.clone());
+        Ok(Connection { client, address: address.clone(), versions })
     }
 
-    /// Sends a request on an idle connection or, failing that, on a new one.
+    /// Sends a request in the newest version that the broker supports, up to `max_version`. Concurrent requests share
+    /// their round trips; see [`pipelines`].
     pub(crate) async fn send<R: Request>(
+        &self,
+        address: &HostPort,
+        request: &R,
+        max_version: i16,
+    ) -> Result<R::Response, MirrorError> {
+        let known = self.versions.lock().get(address).cloned();
+        let versions = match known {
+            Some(versions) => versions,
+            None => self.send_as(address, &ApiVersionsRequest::default(), 0).await?.api_keys.into(),
+        };
+        self.send_as(address, request, version_of::<R>(&versions, max_version)?).await
+    }
+
+    /// Like [`Self::send`], in a version that the broker is known to support.
+    pub(crate) async fn send_as<R: Request>(
+        &self,
+        address: &HostPort,
+        request: &R,
+        version: i16,
+    ) -> Result<R::Response, MirrorError> {
+        let mut codec = self.codec().after(self.correlation_id.fetch_add(1, Ordering::Relaxed));
+        let request = codec.encode(request, version).map_err(|error| failure(address, error))?;
+        let response = self.exchange(address, request).await?;
+        codec.decode(response, version).map_err(|error| failure(address, error))
+    }
+
+    fn exchange<'a>(&'a self, address: &'a HostPort, request: Frame) -> BoxFuture<'a, Result<Bytes, MirrorError>> {
+        Box::pin(self.pipelines.send(address, request, move |requests| async move {
+            let requests = &requests;
+            let exchange = |mut connection: Connection| async move {
+                let responses = connection.client.call_pipelined(requests).await;
+                Ok((responses.map_err(|error| failure(address, error))?, connection))
+            };
+            self.pool.send(address, Resend::If(|_| true), || Box::pin(self.connect(address)), exchange).await
+        }))
+    }
+
+    /// Sends a request on a connection of its own, which the broker may close on it.
+    async fn send_alone<R: Request>(
         &self,
         address: &HostPort,
         request: &R,
@@ -228,26 +304,18 @@ impl Source {
         Ok(format.map(|feature| feature.max_version_level))
     }
 
-    /// Sends one of goatQ's own requests. Kafka closes the connection on it.
-    pub(crate) async fn send_private<R: Request>(
-        &self,
-        address: &HostPort,
-        request: &R,
-        version: i16,
-    ) -> Result<R::Response, MirrorError> {
-        let exchange = |mut connection: Connection| async move {
-            let response = connection.client.call(request, version).await.map_err(|error| failure(address, error))?;
-            Ok((response, connection))
-        };
-        self.pool.send(address, Resend::Never, || Box::pin(self.connect(address)), exchange).await
-    }
-
+    /// Makes one of goatQ's own calls. Kafka closes the connection on it.
     pub(crate) async fn call<T: DeserializeOwned>(
         &self,
         address: &HostPort,
         call: &MirrorCall,
     ) -> Result<T, MirrorError> {
-        let response = self.send_private(address, &call.request(), VERSION).await;
+        let request = &call.request();
+        let exchange = |mut connection: Connection| async move {
+            let response = connection.client.call(request, VERSION).await.map_err(|error| failure(address, error))?;
+            Ok::<_, MirrorError>((response, connection))
+        };
+        let response = self.pool.send(address, Resend::Never, || Box::pin(self.connect(address)), exchange).await;
         let response = response.map_err(|error| MirrorError::unavailable(format!("{error}; {GOATQ_HINT}")))?;
         response.result().map_err(|error: MirrorError| {
             let reason = if error.is_unknown_call() { GOATQ_HINT } else { &error.message };
@@ -266,7 +334,9 @@ impl Source {
                     let mut brokers: Vec<_> = metadata.brokers.values().cloned().collect();
                     let next = brokers.iter().position(|address| *address == metadata.origin).map_or(0, |at| at + 1);
                     brokers.rotate_left(next);
-                    self.pool.retain(|address| *address == metadata.origin || brokers.contains(address));
+                    let is_current = |address: &HostPort| *address == metadata.origin || brokers.contains(address);
+                    self.pool.retain(is_current);
+                    self.versions.lock().retain(|address, _| is_current(address));
                     *self.known.lock() = brokers;
                     return Ok(metadata);
                 }
@@ -282,27 +352,26 @@ impl Source {
         source: &SourceMetadata,
         mut names: Vec<ByteString>,
     ) -> Result<Vec<ByteString>, MirrorError> {
-        for address in source.brokers.values() {
-            if names.is_empty() {
-                break;
-            }
-            let topics = names.into_iter().map(|name| MetadataRequestTopic { name: Some(name), ..Default::default() });
-            let request = MetadataRequest {
-                topics: Some(topics.collect()),
-                allow_auto_topic_creation: false,
-                ..Default::default()
-            };
-            let topics = self.send(address, &request, 12).await?.topics.into_iter();
-            let unknown = topics.filter(|topic| topic.error_code == ErrorCode::UnknownTopicOrPartition.code());
-            names = unknown.filter_map(|topic| topic.name).collect();
+        if names.is_empty() {
+            return Ok(names);
+        }
+        let topics = names.iter().map(|name| MetadataRequestTopic { name: Some(name.clone()), ..Default::default() });
+        let request =
+            MetadataRequest { topics: Some(topics.collect()), allow_auto_topic_creation: false, ..Default::default() };
+        for response in try_join_all(source.brokers.values().map(|address| self.send(address, &request, 12))).await? {
+            let unknown =
+                response.topics.iter().filter(|it| it.error_code == ErrorCode::UnknownTopicOrPartition.code());
+            let unknown: BTreeSet<_> = unknown.filter_map(|topic| topic.name.as_ref()).collect();
+            names.retain(|name| unknown.contains(name));
         }
         Ok(names)
     }
 
     async fn metadata_from(&self, address: HostPort) -> Result<SourceMetadata, MirrorError> {
         let request = MetadataRequest { topics: None, allow_auto_topic_creation: false, ..Default::default() };
-        let response = self.send(&address, &request, 12).await?;
-        let metadata = SourceMetadata::new(address, response);
+        let response = self.send_alone(&address, &request, 12).await?;
+        let format_level = self.format_level(&address).await?;
+        let metadata = SourceMetadata { format_level, ..SourceMetadata::new(address, response) };
         let found = &metadata.cluster_id;
         let expected = &self.mirror.source_cluster_id;
         if !expected.is_empty() && found != expected {

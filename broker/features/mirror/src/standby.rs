@@ -298,6 +298,6 @@ impl Mirrors {
             let applied = changes.iter().filter(|it| *image.config(&it.resource).unwrap_or(&none) == it.after);
             applied.filter_map(describe).for_each(|change| self.audit(link, &change));
         }
-        Ok(Copied { problems, notes, defects })
+        Ok(Copied { problems, notes, defects, ..Copied::default() })
     }
 }

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
+use goatq_metadata::decide::mirrors::Principals;
 use goatq_metadata::image::MetadataImage;
 use goatq_metadata::record::{MirrorRecord, MirrorTopicRecord};
 use goatq_partition::Partition;
@@ -131,6 +132,7 @@ impl Mirrors {
                 excluded_topics: mirror.excluded_topics.clone(),
                 groups: mirror.groups.clone(),
                 acls: mirror.acls,
+                principals: Principals::of(mirror).unwrap_or_default(),
             },
             partitions: report.partitions.into_iter().map(|report| report.status).collect(),
         }

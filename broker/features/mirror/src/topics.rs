@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use bytestring::ByteString;
+use futures_util::future::try_join_all;
 use goatq_cluster::auto_create::default_replication_factor;
+use goatq_config::foreign;
 use goatq_config::layers::Source;
 use goatq_config::queue::{DEAD_LETTERS_ENABLE, DeadLetterPolicy, kept_letters};
 use goatq_config::schemas::TOPIC as SCHEMAS;
@@ -27,6 +29,7 @@ pub(crate) use goatq_rpc::mirror::INHERITED_KEYS;
 use goatq_rpc::mirror::{MirrorError, RISK};
 use goatq_runtime::re2::Pattern;
 
+use super::access::Copied;
 use super::defaults::{POLICY, Pin, accepts_pins};
 use super::link::Link;
 use super::source::{SourceMetadata, check};
@@ -34,6 +37,8 @@ use super::{Mirrors, reverse};
 
 /// Topics per request to the source or the controller.
 pub(crate) const TOPICS_PER_REQUEST: usize = 100;
+/// How many such requests are made at once.
+const PARALLEL_REQUESTS: usize = 16;
 /// The `config_source` of a value that is set on the topic.
 const TOPIC_OVERRIDE: i8 = 1;
 const DURABILITY: &str = "durability";
@@ -95,16 +100,23 @@ pub(crate) fn creation_chunks(topics: &[(NewTopic, Uuid)]) -> std::slice::Chunks
 }
 
 impl Mirrors {
-    /// Copies the mirror's topics, or those that match `only`.
+    /// Copies the mirror's topics, or those that match `only`. `access` is this round's copy of the ACLs.
     pub(crate) async fn copy_topics(
         &self,
         link: &Link,
         source: &SourceMetadata,
         only: Option<&Pattern>,
+        access: &Copied,
     ) -> Result<CopiedTopics, MirrorError> {
         let TopicPlan { mut create, adopt, grow, configure, mut problems, conflict, pins, .. } =
             self.plan_topics(link, source, only).await?;
         problems.extend(conflict);
+        let selected = only.map(|only| Vec::from_iter(source.topics.keys().filter(|name| only.matches(name))));
+        problems.extend(access.idle.denials(selected.as_deref()));
+        create.retain(|(topic, _)| access.idle.stops(&topic.name).is_none());
+        if access.may_lack_denials && !create.is_empty() {
+            problems.push(format!("{} new topic(s) wait until the ACLs are copied", create.drain(..).count()));
+        }
         let image = self.applied.image();
         create.retain(|(topic, _)| {
             let allowed = self.owners.check_mirror(&image, &link.mirror, &topic.name);
@@ -165,9 +177,11 @@ impl Mirrors {
                 }),
             }
         }
-        for resources in resources.chunks(TOPICS_PER_REQUEST) {
-            let request = DescribeConfigsRequest { resources: resources.to_vec(), ..Default::default() };
-            for configs in link.source.send(&source.origin, &request, 4).await?.results {
+        let request = |resources: &[_]| DescribeConfigsRequest { resources: resources.to_vec(), ..Default::default() };
+        for requests in Vec::from_iter(resources.chunks(TOPICS_PER_REQUEST).map(request)).chunks(PARALLEL_REQUESTS) {
+            let responses = try_join_all(requests.iter().map(|it| link.source.send(&source.origin, it, 4))).await?;
+            for mut configs in responses.into_iter().flat_map(|response| response.results) {
+                foreign::translate_topic(&mut configs.configs);
                 let name = &configs.resource_name;
                 let Some(topic) = source.topics.get(name) else { continue };
                 match check(topic.error_code, "its metadata").and_then(|()| check(configs.error_code, "its configs")) {

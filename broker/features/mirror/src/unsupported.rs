@@ -27,6 +27,7 @@ pub(crate) fn list(configs: &[DescribeConfigsResourceResult]) -> Vec<String> {
         let Some(key) = overrides::definition(name) else {
             match table::former_key(name) {
                 Some(advice) => ignored.push(format!("{name}: has no effect here. {advice}")),
+                None if name.starts_with("zookeeper.") => {}
                 None => unknown.push(name),
             }
             continue;
@@ -77,7 +78,7 @@ mod tests {
             ("authorizer.class.name", "kafka.security.authorizer.AclAuthorizer", "StandardAuthorizer"),
             ("listener.name.a.plain.sasl.server.callback.handler.class", "example.Ldap", "goatq user create"),
             ("metric.reporters", "example.Reporter", "/metrics"),
-            ("log.message.timestamp.difference.max.ms", "5", "before.max.ms"),
+            ("quota.producer.default", "5", "goatq quota set"),
             ("example.url", "x", "goatq config check"),
         ] {
             let found = lines(name, value, 4);

@@ -1,20 +1,15 @@
 //! Checks Signature Version 4 in the `Authorization` header. Pure: the caller passes in the time and the secret.
 
-use aws_lc_rs::hmac::{self, HMAC_SHA256, Key};
+use goatq_security::sigv4::{ALGORITHM, Signed, canonical_query};
 use hyper::header::AUTHORIZATION;
 use hyper::http::request::Parts;
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode, utf8_percent_encode};
 
 use crate::error::{EXPIRED_SIGNATURE, Error, INCOMPLETE_SIGNATURE, MISSING_SIGNATURE, Result, WRONG_SIGNATURE};
 use crate::query;
-use crate::text::sha256_hex;
 
 pub(crate) const TARGET: &str = "x-amz-target";
-const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 /// How far a request's time may be from the broker's.
 const MAX_SKEW_MS: u64 = 15 * 60_000;
-const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
-const ESCAPED_IN_PATH: &AsciiSet = &ESCAPED.remove(b'/');
 
 /// A well-formed signature, which may still be wrong.
 pub(crate) struct Signature<'a> {
@@ -75,35 +70,30 @@ impl<'a> Signature<'a> {
     }
 
     pub(crate) fn verify(&self, secret: &str, body: &[u8]) -> Result<()> {
-        let request_hash = sha256_hex(&self.canonical_request(body));
-        let signed = [ALGORITHM, self.time(), self.scope, &request_hash].join("\n");
-        let derive = |key: Key, part: &str| Key::new(HMAC_SHA256, hmac::sign(&key, part.as_bytes()).as_ref());
-        let key = self.scope.split('/').fold(Key::new(HMAC_SHA256, format!("AWS4{secret}").as_bytes()), derive);
-        hmac::verify(&key, signed.as_bytes(), &hex::decode(self.proof).unwrap_or_default()).map_err(|_| {
-            WRONG_SIGNATURE.because(
-                "The request's signature does not match. Check the secret access key, and that no proxy changes the \
-                 Host header.",
-            )
-        })
-    }
-
-    fn canonical_request(&self, body: &[u8]) -> Vec<u8> {
         let Parts { method, uri, headers, .. } = self.request;
-        let pairs = query::pairs(uri.query().unwrap_or_default().as_bytes());
-        let mut pairs: Vec<_> = pairs.map(|pair| pair.map(|part| percent_encode(&part, ESCAPED).to_string())).collect();
-        pairs.sort_unstable();
-        let query = pairs.iter().map(|pair| pair.join("=")).collect::<Vec<_>>().join("&");
-        let mut text =
-            format!("{method}\n{}\n{query}\n", utf8_percent_encode(uri.path(), ESCAPED_IN_PATH)).into_bytes();
-        for name in self.signed_headers.split(';') {
+        let header = |name| {
             let values = headers.get_all(name).iter().map(|value| {
                 let words = value.as_bytes().split(u8::is_ascii_whitespace).filter(|word| !word.is_empty());
                 words.collect::<Vec<_>>().join(&b' ')
             });
-            text.extend([name.as_bytes(), b":", &values.collect::<Vec<_>>().join(&b','), b"\n"].concat());
+            (name, values.collect::<Vec<_>>().join(&b','))
+        };
+        let signed = Signed {
+            method: method.as_str(),
+            path: uri.path(),
+            query: &canonical_query(query::pairs(uri.query().unwrap_or_default().as_bytes())),
+            headers: self.signed_headers.split(';').map(header).collect(),
+            body,
+            time: self.time(),
+            scope: self.scope,
+        };
+        if signed.has_signature(secret, self.proof) {
+            return Ok(());
         }
-        text.extend(format!("\n{}\n{}", self.signed_headers, sha256_hex(body)).bytes());
-        text
+        Err(WRONG_SIGNATURE.because(
+            "The request's signature does not match. Check the secret access key, and that no proxy changes the Host \
+             header.",
+        ))
     }
 }
 

@@ -104,6 +104,11 @@ impl Owners {
         Self { authorizer, audit: Some(audit), verdicts: Mutex::default() }
     }
 
+    /// Returns whether a listener takes groups from bearer tokens.
+    pub fn reads_groups(&self) -> bool {
+        self.authorizer.as_ref().is_some_and(|authorizer| authorizer.reads_groups())
+    }
+
     /// For a preview. It logs no denial.
     pub fn supposing(authorizer: Authorizer) -> Self {
         Self { authorizer: Some(Arc::new(authorizer)), audit: None, verdicts: Mutex::default() }

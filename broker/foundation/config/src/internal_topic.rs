@@ -31,3 +31,9 @@ impl InternalTopic {
             .find(|topic| topic.name() == name)
     }
 }
+
+/// Returns whether the brokers of goatQ, Kafka or Amazon MSK write a topic for themselves. No mirror copies it.
+pub fn is_brokers_own(name: &str) -> bool {
+    InternalTopic::from_name(name).is_some()
+        || ["__remote_log_metadata", "__amazon_msk_canary", "__amazon_msk_canary_state"].contains(&name)
+}

@@ -10,6 +10,7 @@ mod build;
 pub mod check;
 pub mod client_metrics;
 pub mod describe;
+pub mod foreign;
 pub mod group;
 pub mod http;
 mod inter_node;

@@ -126,6 +126,8 @@ const REMOVED_KEYS: &[(&str, &str)] = &[
         "log.message.timestamp.difference.max.ms",
         "Use log.message.timestamp.before.max.ms and log.message.timestamp.after.max.ms.",
     ),
+    ("quota.consumer.default", "Run `goatq quota set --default-client-id consumer_byte_rate=RATE`."),
+    ("quota.producer.default", "Run `goatq quota set --default-client-id producer_byte_rate=RATE`."),
     ("broker.id.generation.enable", "Set the id with node.id; remove the line."),
     ("reserved.broker.max.id", "Set the id with node.id; remove the line."),
     ("advertised.host.name", "Use advertised.listeners."),

@@ -9,7 +9,7 @@ use object_store::{ClientConfigKey as Name, ClientOptions};
 use rand::seq::SliceRandom;
 use reqwest::{ClientBuilder, NoProxy, Proxy, dns};
 
-use super::options::{Options, parse_flag};
+use super::options::{Cloud, Options, parse_flag};
 use super::transfer::TransferClient;
 
 type Failure = Box<dyn std::error::Error + Send + Sync>;
@@ -38,6 +38,11 @@ impl HttpConnector for Connector {
 }
 
 impl Connector {
+    pub(super) fn new(cloud: Cloud, ssl: Options, retry: Duration) -> Self {
+        let ca_bundle = std::env::var("AWS_CA_BUNDLE").ok().filter(|path| cloud == Cloud::S3 && !path.is_empty());
+        Self { ssl, ca_bundle, retry }
+    }
+
     fn build(&self, values: &Values<'_>) -> Result<TransferClient, Failure> {
         let mut builder = self.secure(ClientBuilder::new(), values)?;
         builder = builder.user_agent(values.text(Name::UserAgent).unwrap_or_else(|| "goatq".to_owned()));

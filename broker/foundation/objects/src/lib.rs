@@ -4,6 +4,7 @@
 //! 2. A segment object is never overwritten: each upload has its own id.
 //! 3. A reader returns only checked bytes. The manifest's [`Seal`] covers the footer, which covers each block.
 
+mod aws_keys;
 mod bucket;
 mod directory;
 mod document;
@@ -18,6 +19,7 @@ mod tests;
 mod transfer;
 mod writer;
 
+pub use aws_keys::ambient_aws_keys;
 pub use bucket::Bucket;
 pub use bucket::Listed;
 pub use footer::Block;

@@ -158,3 +158,20 @@ pub(super) fn check_explicit(name: &str, value: &str, bucket: &str) -> Result<()
         _ => Ok(()),
     }
 }
+
+/// Returns whether the S3 client would ask the instance for its role's credentials.
+pub(super) fn uses_instance_role(options: &Options) -> bool {
+    let is_unsigned = options.get("aws_skip_signature").is_some_and(|value| parse_flag(value) == Some(true));
+    !is_unsigned && !CREDENTIALS.iter().any(|names| names.iter().all(|name| options.contains_key(*name)))
+}
+
+/// Rejects a container's credentials that the client would pass over, and so act as the instance.
+pub(super) fn check_container(options: &Options) -> Result<()> {
+    if options.contains_key("aws_container_credentials_full_uri") && uses_instance_role(options) {
+        return Err(ObjectError::settings(
+            "AWS_CONTAINER_CREDENTIALS_FULL_URI needs a token in a file; write AWS_CONTAINER_AUTHORIZATION_TOKEN to \
+             one, and name it in AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE",
+        ));
+    }
+    Ok(())
+}

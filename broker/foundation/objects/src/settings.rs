@@ -17,7 +17,7 @@ use super::{Bucket, Key, ObjectError, Result, directory};
 
 /// How long a node's client repeats a failed request. It ends before the probe's deadline, so that the probe can name
 /// the cause. The node's tasks then retry on their own.
-const NODE_RETRY: Duration = Duration::from_secs(7);
+pub(super) const NODE_RETRY: Duration = Duration::from_secs(7);
 /// The client signs a request once for all its attempts, and S3 and Azure accept a signature for 15 minutes.
 const MAX_RETRY: Duration = Duration::from_secs(14 * 60);
 const MAX_BACKOFF: Duration = Duration::from_secs(2);
@@ -88,17 +88,15 @@ impl StoreSettings {
         };
         let mut options = options::merge(&self.options, cloud.environment());
         options.iter().try_for_each(|(name, value)| options::check(name, value))?;
+        options::check_container(&options)?;
         if options.iter().any(|(name, value)| is_endpoint(name) && value.starts_with("http://")) {
             options.entry("allow_http".to_owned()).or_insert_with(|| "true".to_owned());
         }
         inline_service_account(&mut options)?;
         let secrets = Secrets::of(&options);
         let failed = |error: object_store::Error| ObjectError::settings(secrets.describe(&error));
-        let backoff = BackoffConfig { max_backoff: MAX_BACKOFF, ..BackoffConfig::default() };
-        // The default of 10 retries would end after about 3 seconds.
-        let retry = RetryConfig { backoff, max_retries: usize::MAX, retry_timeout: self.retry };
-        let ca_bundle = std::env::var("AWS_CA_BUNDLE").ok().filter(|path| cloud == Cloud::S3 && !path.is_empty());
-        let connector = Connector { ssl: self.ssl.clone(), ca_bundle, retry: self.retry };
+        let retry = retry_for(self.retry);
+        let connector = Connector::new(cloud, self.ssl.clone(), self.retry);
         // The builders have the same methods but share no trait.
         macro_rules! build {
             ($builder:ty) => {{
@@ -117,6 +115,12 @@ impl StoreSettings {
         };
         Ok(Bucket::cloud(store, secrets))
     }
+}
+
+pub(super) fn retry_for(retry_timeout: Duration) -> RetryConfig {
+    let backoff = BackoffConfig { max_backoff: MAX_BACKOFF, ..BackoffConfig::default() };
+    // The default of 10 retries would end after about 3 seconds.
+    RetryConfig { backoff, max_retries: usize::MAX, retry_timeout }
 }
 
 /// Passes a Google service account file by content if it has a byte order mark or is UTF-16, which the client cannot

@@ -249,3 +249,14 @@ async fn a_directory_lists_every_object_or_fails() {
     std::os::unix::fs::symlink("unmounted/manifest", folder.join("manifest")).unwrap();
     assert!(list().await.unwrap_err().to_string().contains("a%2Fb/manifest"));
 }
+
+#[test]
+fn a_containers_credentials_do_not_turn_into_the_instances() {
+    let check = |names: &str| {
+        crate::options::check_container(&names.split(' ').map(|name| (format!("aws_{name}"), "1".into())).collect())
+    };
+    assert!(check("container_credentials_full_uri").unwrap_err().to_string().contains("TOKEN_FILE"));
+    for other in ["container_authorization_token_file", "access_key_id secret_access_key", "skip_signature"] {
+        assert_eq!(check(&format!("container_credentials_full_uri {other}")), Ok(()));
+    }
+}

@@ -66,7 +66,9 @@ impl TransferClient {
             let result = self.attempt(request.clone()).await;
             let is_transient = match &result {
                 Ok(response) => {
-                    response.status().is_server_error() || response.status() == StatusCode::TOO_MANY_REQUESTS
+                    let status = response.status();
+                    status.is_server_error()
+                        || [StatusCode::REQUEST_TIMEOUT, StatusCode::TOO_MANY_REQUESTS].contains(&status)
                 }
                 Err(error) if error.kind() == HttpErrorKind::Timeout => {
                     silent_attempts += 1;
@@ -90,7 +92,7 @@ impl TransferClient {
         } else {
             timeout(self.timeout, self.client.call(request)).await.map_err(|_| stalled(self.timeout))??
         };
-        let (head, body) = response.into_parts();
+        let (mut head, body) = response.into_parts();
         let wanted_bytes = match head.status {
             // S3 sends the head of a completion long before its result.
             StatusCode::OK if !is_put => MAX_READ_AHEAD_BYTES,
@@ -99,6 +101,11 @@ impl TransferClient {
             _ => 0,
         };
         let body = download(body, self.timeout, max_body_bytes(head.status, &head.headers));
+        if head.status == StatusCode::BAD_REQUEST {
+            let body = body.bytes().await?;
+            head.status = status_of_refusal(&String::from_utf8_lossy(&body));
+            return Ok(HttpResponse::from_parts(head, body.into()));
+        }
         let body = read_ahead(body, wanted_bytes).await?;
         Ok(HttpResponse::from_parts(head, body))
     }
@@ -125,6 +132,18 @@ impl TransferClient {
         };
         let response = axum::http::Response::<reqwest::Body>::from(response);
         Ok(response.map(|body| HttpResponseBody::new(body.map_err(failed))))
+    }
+}
+
+/// AWS reports some transient failures with status 400. Returns the status that makes `object_store` repeat those.
+fn status_of_refusal(body: &str) -> StatusCode {
+    match body.split_once("<Code>").and_then(|(_, rest)| rest.split_once('<')).unwrap_or_default().0 {
+        "RequestTimeout" | "RequestTimeoutException" | "PriorRequestNotComplete" | "IDPCommunicationError" => {
+            StatusCode::REQUEST_TIMEOUT
+        }
+        "SlowDown" | "BandwidthLimitExceeded" | "RequestLimitExceeded" => StatusCode::TOO_MANY_REQUESTS,
+        code if code.contains("Throttl") => StatusCode::TOO_MANY_REQUESTS,
+        _ => StatusCode::BAD_REQUEST,
     }
 }
 

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use bytestring::ByteString;
 use goatq_metadata::SubmitError;
 use goatq_metadata::decide::mirrors::reversal::Origin;
-use goatq_metadata::decide::mirrors::{CreateMirror, Gaps, MirrorChangeError};
+use goatq_metadata::decide::mirrors::{CreateMirror, Gaps, MirrorChangeError, Principals};
 use goatq_metadata::format::Gate;
 use goatq_metadata::image::{Acl, ConfigKind, ConfigResource};
 use goatq_metadata::record::MirrorRecord;
@@ -180,6 +180,9 @@ pub struct Survey {
     /// The words of [`COPY_PROPERTY`] that the broker knows.
     #[serde(default)]
     pub copies: Vec<String>,
+    /// The decisions that the broker has understood.
+    #[serde(default, skip_serializing_if = "Principals::is_empty")]
+    pub principals: Principals,
     /// Each change to this cluster's ACLs, users, quotas and group configs.
     #[serde(default)]
     pub access_changes: Vec<String>,
@@ -354,11 +357,19 @@ pub struct MirrorSelection {
     pub excluded_topics: ByteString,
     pub groups: ByteString,
     pub acls: bool,
+    #[serde(default, skip_serializing_if = "Principals::is_empty")]
+    pub principals: Principals,
 }
 
 impl Default for MirrorSelection {
     fn default() -> Self {
-        Self { topics: ".*".into(), excluded_topics: ByteString::new(), groups: ".*".into(), acls: true }
+        Self {
+            topics: ".*".into(),
+            excluded_topics: ByteString::new(),
+            groups: ".*".into(),
+            acls: true,
+            principals: Principals::default(),
+        }
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicI32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -10,6 +10,7 @@ use bytes::Bytes;
 use bytestring::ByteString;
 use futures_util::future::{BoxFuture, join_all, select_ok};
 use goatq_net::client::{Client, ClientError};
+use goatq_net::pipelines::{self, Frame, Pipelines};
 use goatq_net::pool::{ConnectionPool, Resend};
 use goatq_protocol::ApiKey;
 use goatq_protocol::client::ClientCodec;
@@ -20,7 +21,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::cluster::Broker;
 use super::roles::RoleSupport;
-use super::{AdminError, ErrorKind, Result};
+use super::{AdminError, ErrorKind, Result, single};
 
 /// The timeout that requests carry, in milliseconds.
 pub(crate) const TIMEOUT_MS: i32 = 30_000;
@@ -42,7 +43,7 @@ pub trait Connector: Send + Sync {
     fn connect<'a>(&'a self, broker: Option<&'a Broker>) -> BoxFuture<'a, io::Result<Box<dyn Connection>>>;
 }
 
-/// A connection with one request in flight. It is dropped after an error or a cancellation.
+/// A connection to a broker. It is dropped after an error or a cancellation.
 pub trait Connection: Send {
     /// Sends a request frame, which includes its length prefix. Returns the response frame without the prefix.
     fn exchange(&mut self, request: Vec<Bytes>) -> BoxFuture<'_, io::Result<Bytes>>;
@@ -51,6 +52,17 @@ pub trait Connection: Send {
     fn exchange_within(&mut self, request: Vec<Bytes>, limit: Duration) -> BoxFuture<'_, io::Result<Bytes>> {
         let exchange = self.exchange(request);
         Box::pin(async move { timeout(limit, exchange).await.map_err(|_| timed_out())? })
+    }
+
+    /// Like [`Self::exchange_within`], for several requests. A network connection does not send them in turn.
+    fn exchange_all<'a>(&'a mut self, requests: &'a [Frame], limit: Duration) -> BoxFuture<'a, io::Result<Vec<Bytes>>> {
+        Box::pin(async move {
+            let mut responses = Vec::new();
+            for request in requests {
+                responses.push(self.exchange_within(request.clone(), limit).await?);
+            }
+            Ok(responses)
+        })
     }
 }
 
@@ -68,6 +80,11 @@ impl Connection for Client {
         Box::pin(async move {
             self.long_poll(request, send_limit, silence).await.map_err(to_io_error)?.ok_or_else(timed_out)
         })
+    }
+
+    fn exchange_all<'a>(&'a mut self, requests: &'a [Frame], _: Duration) -> BoxFuture<'a, io::Result<Vec<Bytes>>> {
+        // The client limits the time without progress.
+        Box::pin(async move { self.call_pipelined(requests).await.map_err(to_io_error) })
     }
 }
 
@@ -99,6 +116,9 @@ pub struct Admin {
     /// The broker that gets the requests for [`Target::Any`], until one of them fails.
     preferred: Mutex<Option<i32>>,
     pool: ConnectionPool<Target, Box<dyn Connection>>,
+    /// See [`Self::pipelined`].
+    pipelines: Option<Pipelines<Target, AdminError>>,
+    correlation_id: AtomicI32,
     /// How many requests have got a connection.
     sent: AtomicU64,
     /// See [`Self::look_up`].
@@ -121,6 +141,8 @@ impl Admin {
             brokers,
             preferred,
             pool,
+            pipelines: None,
+            correlation_id: AtomicI32::new(0),
             sent: AtomicU64::new(0),
             hedges: false,
             is_portable: false,
@@ -137,6 +159,18 @@ impl Admin {
     /// every Kafka from 2.1 on serves. It learns neither topic ids, group types nor fenced brokers.
     pub fn portable(&self) -> Self {
         Self { is_portable: true, ..Self::new(self.connector.clone(), &self.client_id, self.retry_for) }
+    }
+
+    /// Returns a client of the same cluster whose concurrent requests share round trips; see [`pipelines`]. It may
+    /// send a request twice, and a request that a broker holds delays others.
+    pub fn pipelined(&self) -> Self {
+        Self {
+            pipelines: Some(Pipelines::default()),
+            pool: ConnectionPool::new(pipelines::CONNECTIONS),
+            brokers: self.brokers.lock().clone().into(),
+            is_portable: self.is_portable,
+            ..Self::new(self.connector.clone(), &self.client_id, self.retry_for)
+        }
     }
 
     /// Sends a request that any broker answers from its metadata. If a worker's broker is slow, the worker also asks
@@ -166,7 +200,8 @@ impl Admin {
     /// Sends a request once. The caller checks the error codes in the response.
     pub async fn send<R: Request>(&self, target: Target, request: &R, version: i16) -> Result<R::Response> {
         let version = if self.is_portable { version.min(portable_version(R::KEY)) } else { version };
-        let mut codec = ClientCodec::new(self.client_id.clone());
+        let previous_id = self.correlation_id.fetch_add(1, Ordering::Relaxed);
+        let mut codec = ClientCodec::new(self.client_id.clone()).after(previous_id);
         let invalid = |error| AdminError::new(ErrorKind::Invalid, format!("invalid {} request: {error}", R::KEY));
         let frame = self.exchange(target, codec.encode(request, version).map_err(invalid)?).await?;
         let malformed = |error| AdminError::new(ErrorKind::Failed, format!("invalid {} response: {error}", R::KEY));
@@ -283,19 +318,29 @@ impl Admin {
                 Target::Any => None,
                 Target::Broker(id) => Some(self.broker(id).await?),
             };
-            let request = &request;
-            let exchange = |mut connection: Box<dyn Connection>| async move {
-                self.sent.fetch_add(1, Ordering::Relaxed);
-                let response = connection.exchange_within(request.clone(), REQUEST_TIMEOUT).await?;
-                Ok((response, connection))
+            let exchange = |requests| self.exchange_with(target, broker.as_ref(), requests);
+            match &self.pipelines {
+                Some(pipelines) => pipelines.send(&target, request, exchange).await,
+                None => single(exchange(vec![request]).await?),
+            }
+        })
+    }
+
+    async fn exchange_with(&self, target: Target, broker: Option<&Broker>, requests: Vec<Frame>) -> Result<Vec<Bytes>> {
+        let requests = &requests[..];
+        let exchange = |mut connection: Box<dyn Connection>| async move {
+            self.sent.fetch_add(1, Ordering::Relaxed);
+            let responses = match requests {
+                [request] => vec![connection.exchange_within(request.clone(), REQUEST_TIMEOUT).await?],
+                _ => connection.exchange_all(requests, REQUEST_TIMEOUT).await?,
             };
-            let connect =
-                || async { timeout(REQUEST_TIMEOUT, self.connect(broker.as_ref())).await.map_err(|_| timed_out())? };
-            self.pool.send(&target, Resend::Never, connect, exchange).await.map_err(|error| {
-                self.pool.retain(|other| *other != target);
-                self.preferred.lock().take_if(|id| target == Target::Broker(*id));
-                connection_error(target, &error)
-            })
+            Ok((responses, connection))
+        };
+        let connect = || async { timeout(REQUEST_TIMEOUT, self.connect(broker)).await.map_err(|_| timed_out())? };
+        self.pool.send(&target, Resend::Never, connect, exchange).await.map_err(|error| {
+            self.pool.retain(|other| *other != target);
+            self.preferred.lock().take_if(|id| target == Target::Broker(*id));
+            connection_error(target, &error)
         })
     }
 

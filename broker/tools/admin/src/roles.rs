@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use goatq_metadata::decide::mirrors::Unmatched;
 use goatq_metadata::format::Gate;
-use goatq_metadata::image::{GROUP_PREFIX, ROLE_PREFIX};
+use goatq_metadata::image::ROLE_PREFIX;
 use serde::Serialize;
 
 use super::acls::{Acl, AclFilter, Permission};
@@ -32,35 +33,6 @@ pub(crate) enum RoleSupport {
     OlderRelease,
     BelowLevel,
     Enabled,
-}
-
-/// Why no client has the ACLs of a principal.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Unmatched {
-    UnknownType,
-    BelowLevel,
-    NoMembers,
-    NoClaim,
-}
-
-impl Unmatched {
-    pub(crate) fn cause(self) -> &'static str {
-        match self {
-            Self::UnknownType => "goatQ has no principals of that type",
-            Self::BelowLevel => "roles and groups need format level 6",
-            Self::NoMembers => "the role has no members",
-            Self::NoClaim => "no listener takes groups from bearer tokens",
-        }
-    }
-
-    pub(crate) fn remedy(self) -> &'static str {
-        match self {
-            Self::UnknownType => "Name User:NAME, Role:NAME or Group:NAME instead.",
-            Self::BelowLevel => "Run `goatq cluster upgrade`.",
-            Self::NoMembers => "Add members with `goatq role add`.",
-            Self::NoClaim => "Set sasl.oauthbearer.groups.claim.name on the brokers.",
-        }
-    }
 }
 
 impl Admin {
@@ -126,7 +98,7 @@ impl Admin {
 
     /// Returns the principals that no client can have. A user may be known to an outside provider, so it is never
     /// among them. Nor is any principal on Kafka, where plugins define the types.
-    pub(crate) async fn unmatched<'a>(&self, principals: BTreeSet<&'a str>) -> Result<Vec<(&'a str, Unmatched)>> {
+    pub async fn unmatched<'a>(&self, principals: BTreeSet<&'a str>) -> Result<Vec<(&'a str, Unmatched)>> {
         let others = Vec::from_iter(principals.into_iter().filter(|principal| !principal.starts_with("User:")));
         if others.is_empty() || !self.knows_roles().await? {
             return Ok(Vec::new());
@@ -134,12 +106,7 @@ impl Admin {
         let (has_roles, reads_groups, memberships) =
             tokio::try_join!(self.has_roles(), self.reads_groups(), self.memberships())?;
         let filled = BTreeSet::from_iter(memberships.iter().map(|membership| membership.resource_name.as_str()));
-        let why = |principal: &str| match principal.strip_prefix(ROLE_PREFIX) {
-            None if !principal.starts_with(GROUP_PREFIX) => Some(Unmatched::UnknownType),
-            _ if !has_roles => Some(Unmatched::BelowLevel),
-            Some(role) => (!filled.contains(role)).then_some(Unmatched::NoMembers),
-            None => (!reads_groups).then_some(Unmatched::NoClaim),
-        };
+        let why = |principal| Unmatched::of(principal, has_roles, reads_groups, |role| filled.contains(role));
         Ok(others.into_iter().filter_map(|principal| Some((principal, why(principal)?))).collect())
     }
 }

@@ -77,6 +77,13 @@ impl<'a> Leaders<'a> {
         Self { admin, topics: RefCell::default() }
     }
 
+    /// Reads the leaders of all topics in one request, and returns the topics.
+    pub(super) async fn preload(&self) -> Result<Vec<Topic>> {
+        let topics = self.admin.retrying(|| self.admin.topics(None)).await?;
+        self.topics.replace(topics.iter().map(|topic| (topic.name.clone(), topic.clone())).collect());
+        Ok(topics)
+    }
+
     /// Runs `request` for the partition's leader, with retries.
     pub(super) async fn call<T>(
         &self,

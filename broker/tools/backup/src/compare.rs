@@ -6,6 +6,7 @@ mod expected;
 mod kafka;
 mod log;
 mod side;
+mod slots;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -173,14 +174,18 @@ async fn read_logs(side: &Side<'_>, options: &CompareOptions, meter: &Meter) -> 
     let logs =
         topics.flat_map(|topic| (0..).take(topic.description.leader_epochs.len()).map(move |index| (topic, index)));
     meter.total.update(|total| total + logs.clone().count() as u64);
+    let slots = side.slots(options.parallel).await?;
     let reads = stream::iter(logs).map(async |(topic, index)| {
         let name = format!("{}-{index}", topic.description.name);
-        let content =
-            side.read(topic, index, meter).await.map_err(|error| error.about(format_args!("cannot read {name}")))?;
+        let taken = slots.take(&topic.description.name, index).await?;
+        let content = side
+            .read(topic, index, taken.fetch_bytes, meter)
+            .await
+            .map_err(|error| error.about(format_args!("cannot read {name}")))?;
         meter.advance(1, 0);
         Result::<_>::Ok((kind_of(&topic.description.name), name, content))
     });
-    let mut reads = reads.buffer_unordered(options.parallel);
+    let mut reads = reads.buffer_unordered(slots.count);
     let mut all = BTreeMap::<_, Items>::new();
     while let Some((kind, name, content)) = reads.try_next().await? {
         let jobs = content.unfinished().map(|(group, jobs)| (format!("group {group}: unfinished in {name}"), jobs));

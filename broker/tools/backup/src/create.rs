@@ -90,6 +90,7 @@ async fn create_held(
     meter.total.set(jobs.iter().map(|job| job.end.abs_diff(job.copy(&draft.manifest.borrow()).end_offset())).sum());
     let is_own = draft.is_own(series.as_ref());
     let copier = Copier { admin, leaders: Leaders::new(admin), hold, draft, is_own, meter };
+    copier.leaders.preload().await?;
     // A checkpoint only saves work, so its failure is no error.
     let checkpoints = async {
         loop {

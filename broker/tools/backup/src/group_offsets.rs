@@ -5,9 +5,11 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use bytestring::ByteString;
-use goatq_admin::groups::GroupType;
+use futures_util::future::try_join_all;
+use goatq_admin::groups::{GroupListing, GroupType};
 use goatq_admin::reset::OffsetChange;
 use goatq_admin::{Admin, ErrorKind, Result, Target};
+use goatq_net::pipelines::WIDTH;
 use goatq_protocol::message::internal::{OffsetCommitKey, OffsetCommitValue, decode_versioned, split_version};
 use goatq_protocol::record::control::end_txn_marker;
 use goatq_protocol::record::{Batch, Limits, memory_limit};
@@ -89,24 +91,27 @@ pub(super) async fn share_offsets(admin: &Admin) -> Result<GroupOffsets<i64>> {
 
 /// Returns the offsets of all groups of the wanted types.
 pub(super) async fn offsets_of(admin: &Admin, is_wanted: fn(GroupType) -> bool) -> Result<GroupOffsets<i64>> {
-    admin
-        .retrying(|| async {
-            let mut groups = GroupOffsets::new();
-            for group in admin.all_groups().await?.iter().filter(|group| is_wanted(group.group_type)) {
-                let coordinator = Target::Broker(group.coordinator);
-                let ids = vec![group.name.as_str().into()];
-                for (name, offsets) in admin.committed(coordinator, group.group_type, ids).await? {
-                    let offsets = offsets.map_err(|error| maybe_stale(error).about(format_args!("group {name}")))?;
-                    let topics = groups.entry(name).or_default();
-                    for offset in offsets {
-                        let start = offset.committed.map(|start| (offset.partition, start));
-                        topics.entry(offset.topic).or_default().extend(start);
-                    }
+    let admin = &admin.pipelined();
+    let read = async |group: &GroupListing| {
+        admin.committed(Target::Broker(group.coordinator), group.group_type, vec![group.name.as_str().into()]).await
+    };
+    let attempt = || async {
+        let mut groups = GroupOffsets::new();
+        let mut listed = admin.all_groups().await?;
+        listed.retain(|group| is_wanted(group.group_type));
+        for listed in listed.chunks(WIDTH) {
+            for (name, offsets) in try_join_all(listed.iter().map(&read)).await?.into_iter().flatten() {
+                let offsets = offsets.map_err(|error| maybe_stale(error).about(format_args!("group {name}")))?;
+                let topics = groups.entry(name).or_default();
+                for offset in offsets {
+                    let start = offset.committed.map(|start| (offset.partition, start));
+                    topics.entry(offset.topic).or_default().extend(start);
                 }
             }
-            Ok(groups)
-        })
-        .await
+        }
+        Ok(groups)
+    };
+    admin.retrying(attempt).await
 }
 
 /// Sets a group's offsets. Returns false if the group has members.

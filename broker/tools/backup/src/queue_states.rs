@@ -8,7 +8,7 @@ use flate2::Compression;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use goatq_admin::backlog::{PARALLEL, request};
+use goatq_admin::backlog::request;
 use goatq_admin::{Admin, Result, Target};
 use goatq_protocol::wire::Versioned;
 use goatq_rpc::queue_backlog::{EXPORT, IMPORT, QueueBacklogRequest, QueueSnapshot};
@@ -17,6 +17,8 @@ use super::calls::{Leaders, maybe_stale};
 use super::manifest::GroupOffsets;
 use super::{Selection, failed};
 
+/// How many states are read at once. Each may take megabytes.
+const PARALLEL_EXPORTS: usize = 64;
 /// The limit of a decompressed snapshot.
 const MAX_BYTES: u64 = 256 << 20;
 
@@ -50,12 +52,13 @@ pub(super) async fn queue_states(
             requests.extend(partitions.keys().map(|partition| request(EXPORT, group, topic, *partition)));
         }
     }
+    let admin = &admin.pipelined();
     let exports = stream::iter(requests).map(async |request| {
         // The topic may have been deleted, so the caller starts over after a transient error.
         let response = admin.backlog(Target::Any, &request).await.map_err(maybe_stale)?;
         Result::<_>::Ok((request, response.snapshot.as_ref().map(encode).transpose()?))
     });
-    for (request, state) in exports.buffer_unordered(PARALLEL).try_collect::<Vec<_>>().await? {
+    for (request, state) in exports.buffer_unordered(PARALLEL_EXPORTS).try_collect::<Vec<_>>().await? {
         if let Some(state) = state {
             let topics = states.entry(request.group.into()).or_default();
             topics.entry(request.topic.into()).or_default().insert(request.partition, state);

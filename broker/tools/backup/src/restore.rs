@@ -12,11 +12,13 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
+use goatq_admin::backlog::PARALLEL;
 use goatq_admin::groups::GroupType;
 use goatq_admin::reset::OffsetChange;
 use goatq_admin::{Admin, AdminError, ErrorKind, Result};
 use goatq_config::schemas;
 use goatq_metadata::format::Gate;
+use goatq_net::pipelines::WIDTH;
 use goatq_protocol::Uuid;
 use goatq_protocol::record::Batch;
 use goatq_rpc::backup::{BackupCall, Settings};
@@ -146,6 +148,7 @@ pub async fn restore_backup(
     let restorer = Restorer { admin, leaders: Leaders::new(admin), repository, plan, topics: topics.collect(), meter };
     let work = async {
         if !begun.is_promoted {
+            restorer.leaders.preload().await?;
             let ends = restorer.restore_records().await?;
             restorer.restore_offsets(&ends, &mut restored).await?;
             restored.warnings.extend(restorer.empty_topics(&ends));
@@ -243,16 +246,24 @@ impl Restorer<'_> {
             ));
         }
         let is_side_copy = is_side_copy(self.admin, plan).await?;
-        for (group, group_type, changes) in groups {
-            if is_side_copy && group_type == GroupType::Share && plan.is_queue(&group) {
-                // A queue would expire and dead-letter the copy's records, even without members.
-                restored
-                    .warnings
-                    .push(format!("queue {group} still has its topic, so it gets no offsets in the new one"));
-            } else if restore_group(self.admin, &group, group_type, &changes).await? {
-                restored.warnings.extend(self.restore_queue(&group).await?);
-                restored.groups.push(group);
-            } else if plan.options.rename_to.is_some() {
+        // A queue would expire and dead-letter the copy's records, even without members.
+        let stays =
+            |(group, kind, _): &mut (String, _, _)| is_side_copy && *kind == GroupType::Share && plan.is_queue(group);
+        for (group, ..) in groups.extract_if(.., stays) {
+            restored.warnings.push(format!("queue {group} still has its topic, so it gets no offsets in the new one"));
+        }
+        let admin = &self.admin.pipelined();
+        let restores = stream::iter(groups).map(async |(group, group_type, changes)| {
+            let is_free = restore_group(admin, &group, group_type, &changes).await?;
+            Result::<_>::Ok((group, is_free))
+        });
+        let (free, busy): (Vec<_>, Vec<_>) =
+            restores.buffered(WIDTH).try_collect::<Vec<_>>().await?.into_iter().partition(|(_, is_free)| *is_free);
+        let queues = stream::iter(&free).map(async |(group, _)| self.restore_queue(group).await);
+        restored.warnings.extend(queues.buffered(PARALLEL).try_collect::<Vec<_>>().await?.into_iter().flatten());
+        restored.groups.extend(free.into_iter().map(|(group, _)| group));
+        for (group, _) in busy {
+            if plan.options.rename_to.is_some() {
                 restored.warnings.push(format!("group {group} has members, so it gets no offsets in the new topic"));
             } else {
                 let message = format!("group {group} has members; stop them, or use --skip offsets");

@@ -250,7 +250,8 @@ impl ClientArgs {
     }
 
     async fn connect_with(&self, properties: Properties) -> anyhow::Result<Admin> {
-        let security = Arc::new(ClientSecurity::new(&properties).context("invalid client properties")?);
+        let security = ClientSecurity::with_aws(&properties, &goatq_objects::ambient_aws_keys);
+        let security = Arc::new(security.context("invalid client properties")?);
         let client_id = properties.get("client.id").map_or(CLIENT_ID, String::as_str);
         let servers = self.bootstrap_server.as_ref().or(properties.get(SERVERS));
         let servers = parse::addresses(servers.map_or(DEFAULT_SERVER, String::as_str)).map_err(exit::Usage)?;

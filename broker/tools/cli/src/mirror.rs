@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use clap::{Args, Subcommand};
-use goatq_metadata::decide::mirrors::CreateMirror;
+use goatq_metadata::decide::mirrors::{CreateMirror, PRINCIPALS_PROPERTY, Principals};
 use goatq_metadata::record::{MirrorRecord, SourceProperty};
 use goatq_protocol::ErrorCode;
 use goatq_rpc::mirror::{
@@ -96,6 +96,12 @@ pub struct CreateArgs {
     /// Do not copy ACLs and roles.
     #[arg(long)]
     no_acls: bool,
+    /// Copy the ACLs of a principal that cannot match here, such as RedpandaRole:ops, for a role of this cluster.
+    #[arg(long, value_name = "PRINCIPAL=Role:NAME", value_parser = mapping, conflicts_with = "no_acls")]
+    map_principal: Vec<(String, String)>,
+    /// Copy the topics that have a DENY for this principal, although it applies to nobody here.
+    #[arg(long, value_name = "PRINCIPAL", conflicts_with = "no_acls")]
+    accept_deny: Vec<String>,
     /// Also copy these from a goatQ source, separated by commas.
     #[arg(long, value_name = "KINDS", value_delimiter = ',', value_parser = COPIED_KINDS)]
     copy: Vec<String>,
@@ -112,6 +118,23 @@ pub struct CreateArgs {
     /// List what would be copied and what cannot be, compare the clusters' settings, and change nothing.
     #[arg(long)]
     dry_run: bool,
+}
+
+impl CreateArgs {
+    fn principals(&self) -> Principals {
+        let accepted = self.accept_deny.iter().map(|principal| principal.trim().to_owned()).collect();
+        Principals { mapped: self.map_principal.iter().cloned().collect(), accepted }
+    }
+}
+
+/// Splits at the last `=`, because a distinguished name has others.
+fn mapping(text: &str) -> Result<(String, String), &'static str> {
+    match text.rsplit_once('=').map(|(principal, role)| (principal.trim(), role.trim())) {
+        Some((principal, role)) if principal.contains(':') && role.starts_with("Role:") => {
+            Ok((principal.to_owned(), role.to_owned()))
+        }
+        _ => Err("write it like RedpandaRole:ops=Role:ops"),
+    }
 }
 
 #[derive(Debug, Args)]
@@ -268,6 +291,9 @@ fn source_properties(properties: Properties) -> Vec<SourceProperty> {
 fn creation(arguments: &CreateArgs, mut properties: Properties) -> MirrorCall {
     properties.remove(COPY_PROPERTY);
     properties.extend((!arguments.copy.is_empty()).then(|| (COPY_PROPERTY.to_owned(), arguments.copy.join(","))));
+    if !arguments.principals().is_empty() {
+        properties.insert(PRINCIPALS_PROPERTY.to_owned(), serde_json::json!(arguments.principals()).to_string());
+    }
     if arguments.pin_defaults {
         properties.insert(PIN_PROPERTY.to_owned(), "true".to_owned());
     }
@@ -292,8 +318,9 @@ async fn create(client: &ClientArgs, admin: &Admin, arguments: &CreateArgs) -> a
     let (mut survey, warning): (Survey, _) = call_with_config(admin, arguments.source_config.as_deref(), call).await?;
     survey.warnings.extend(warning);
     anyhow::ensure!(
-        arguments.copy.iter().all(|kind| survey.copies.contains(kind)),
-        "the broker runs an earlier release and ignored --copy; upgrade the cluster, and repeat with --replace"
+        arguments.copy.iter().all(|kind| survey.copies.contains(kind)) && survey.principals == arguments.principals(),
+        "the broker runs an earlier release and ignored --copy, --map-principal or --accept-deny; upgrade the cluster, \
+         and repeat with --replace"
     );
     client.print(&survey, || {
         let (mut risks, warnings): (Vec<_>, Vec<_>) =
@@ -303,6 +330,8 @@ async fn create(client: &ClientArgs, admin: &Admin, arguments: &CreateArgs) -> a
             let lines = if difference.risk.is_some() { &mut risks } else { &mut differences };
             lines.extend(difference_lines(difference));
         }
+        let has_pins = survey.blockers.iter().any(|blocker| blocker.starts_with(RISK));
+        let way_out = if has_pins { ", or accept differing defaults with --pin-defaults" } else { "" };
         let adopted: Vec<_> = survey.adopted_defaults.iter().map(|(key, value)| format!("{key}={value}")).collect();
         let topics = survey.topics.iter().filter(|_| arguments.dry_run);
         let topics: Vec<_> = topics.map(|(name, partitions)| format!("{name}: {partitions} partition(s)")).collect();
@@ -319,7 +348,7 @@ async fn create(client: &ClientArgs, admin: &Admin, arguments: &CreateArgs) -> a
                 String::new()
             },
             survey.source_cluster_id.escape_debug(),
-            section("Settle these first, or accept differing defaults with --pin-defaults", &survey.blockers),
+            section(&format!("Settle these first{way_out}"), &survey.blockers),
             section("Risks", &risks),
             section("Topics", &topics),
             if arguments.dry_run { access_section(&survey.access_changes, true) } else { String::new() },

@@ -6,6 +6,7 @@
 mod acls;
 mod gaps;
 mod guardrails;
+mod principals;
 pub mod reversal;
 mod roles;
 mod settings;
@@ -29,6 +30,7 @@ use crate::record::{
 pub use acls::{copied_acls, is_shared_acl, literal_acls, promoted_topics};
 pub use gaps::{CaughtUp, GapChange, Gaps};
 pub use guardrails::{GuardrailPlan, copied_guardrails};
+pub use principals::{PRINCIPALS_PROPERTY, Principals, Unmatched};
 pub use roles::{RoleAcls, needs_roles};
 pub use settings::{SettingChange, copied_settings};
 
@@ -321,7 +323,9 @@ fn promote(
         if image.topics.mirrors().read_only_topics_of(mirror.id).count() != topics.len() {
             return Err(MirrorChangeError::TopicsChanged);
         }
-        records.push(MirrorRecord { promoted: true, properties: Vec::new(), ..mirror.clone() }.into());
+        // The credentials go. A comparison still needs the principals.
+        let properties = mirror.properties.iter().filter(|it| it.key == PRINCIPALS_PROPERTY).cloned().collect();
+        records.push(MirrorRecord { promoted: true, properties, ..mirror.clone() }.into());
     }
     Ok(records)
 }

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
+use super::iam::{self, IamLogin, OpenAwsKeys};
 use super::jaas::{self, LoginModule};
 use super::oauth::{Token, TokenSource};
 use super::scram::{self, ScramUser};
@@ -22,6 +23,7 @@ enum Secret {
     Scram(Arc<ScramUser>),
     Bearer(Arc<TokenSource>),
     Kerberos(Arc<gssapi::Initiator>),
+    Iam(Arc<IamLogin>),
 }
 
 impl fmt::Debug for ClientCredentials {
@@ -47,7 +49,12 @@ impl ClientCredentials {
     /// # Errors
     /// A setting is missing or invalid.
     pub fn new(properties: &Properties) -> Result<Self, SaslError> {
-        const CHOICES: &str = "set sasl.mechanism to PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER or GSSAPI";
+        Self::with_aws(properties, &|| Err("only commands and mirrors can log in with IAM".to_owned()))
+    }
+
+    pub(crate) fn with_aws(properties: &Properties, open: OpenAwsKeys<'_>) -> Result<Self, SaslError> {
+        const CHOICES: &str =
+            "set sasl.mechanism to PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER, GSSAPI or AWS_MSK_IAM";
         let modules = login_modules(properties)?;
         let named = setting(properties, "sasl.mechanism").or_else(|| setting(properties, "sasl.mechanisms"));
         let mechanism = named.or_else(|| modules.first()?.mechanisms().last().copied());
@@ -67,6 +74,9 @@ impl ClientCredentials {
                 let password = option("password")?;
                 Secret::Scram(ScramUser::new(&mechanism, name, password, module.flag("tokenauth")).into())
             }
+            iam::MECHANISM | "OAUTHBEARER" if iam::is_requested(properties) => {
+                Secret::Iam(IamLogin::new(&mechanism, &module, open)?.into())
+            }
             "OAUTHBEARER" => Secret::Bearer(TokenSource::new(properties, &module)?.into()),
             "GSSAPI" => Secret::Kerberos(gssapi::Initiator::new(properties, &module)?.into()),
             _ => return Err(SaslError::Config(format!("SASL mechanism {mechanism} is not supported: {CHOICES}"))),
@@ -83,6 +93,7 @@ impl ClientCredentials {
     pub(crate) async fn prepare(&self, host: Option<&str>) -> Result<(), SaslError> {
         match (&self.secret, host) {
             (Secret::Bearer(source), _) => source.prepare().await,
+            (Secret::Iam(login), _) => login.prepare().await,
             (Secret::Kerberos(initiator), Some(host)) => initiator.prepare(host).await,
             _ => Ok(()),
         }
@@ -97,6 +108,7 @@ impl ClientCredentials {
             Secret::Plain(message) => State::Plain(message),
             Secret::Scram(user) => State::ScramFirst(user, scram::nonce()?),
             Secret::Bearer(source) => State::Bearer(source),
+            Secret::Iam(login) => State::Iam(login, host.to_owned()),
             Secret::Kerberos(initiator) => State::KerberosFirst(initiator, host.to_owned()),
         }))
     }
@@ -112,6 +124,8 @@ enum State {
     ScramVerify(String),
     Bearer(Arc<TokenSource>),
     BearerSent(Arc<TokenSource>, Arc<Token>),
+    Iam(Arc<IamLogin>, String),
+    IamSent(Arc<IamLogin>),
     KerberosFirst(Arc<gssapi::Initiator>, String),
     Kerberos(gssapi::InitiatorExchange),
     Complete,
@@ -151,6 +165,10 @@ impl ClientExchange {
             State::BearerSent(source, token) => {
                 source.on_response(token, challenge).map(|()| (None, State::Complete))?
             }
+            State::Iam(login, host) => {
+                (Some(login.message(&host, jsonwebtoken::get_current_timestamp())?.into()), State::IamSent(login))
+            }
+            State::IamSent(login) => login.on_response(challenge).map(|()| (None, State::Complete))?,
             State::KerberosFirst(initiator, host) => kerberos(initiator.start(&host)?)?,
             State::Kerberos(exchange) => kerberos(exchange)?,
             State::Complete => (None, State::Complete),

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytestring::ByteString;
+use futures_util::future::try_join_all;
 use goatq_auth::access_keys::AccessKey;
 use goatq_auth::keyring::is_encrypted;
 use goatq_config::internal_topic::InternalTopic;
@@ -11,6 +12,7 @@ use goatq_config::queue::GroupQueue;
 use goatq_metadata::decide::guardrails::{ChangeGuardrails, Guardrail};
 use goatq_metadata::decide::mirrors::{RoleAcls, SettingChange, literal_acls};
 use goatq_metadata::image::{Acl, ConfigKind, MetadataImage, PatternType, ResourceType};
+use goatq_net::pipelines::WIDTH;
 use goatq_rpc::inventory::{Carried, StateKind};
 use goatq_rpc::mirror::{MirrorError, PromotedMirror, Reversal};
 
@@ -198,8 +200,10 @@ impl Mirrors {
         let readers = self.readers(report.kept.clone()).await?.groups.into_keys().filter(|it| link.groups.matches(it));
         report.groups = groups.iter().map(|(_, group)| group.group_id.clone()).chain(readers).collect();
         // A missing permission must show before anything has changed.
-        for (address, group) in groups.iter().filter(|(_, group)| !is_share_group(group)) {
-            super::offsets::read_source(link, address, &group.group_id).await?;
+        let others = Vec::from_iter(groups.iter().filter(|(_, group)| !is_share_group(group)));
+        for groups in others.chunks(WIDTH) {
+            try_join_all(groups.iter().map(|(address, it)| super::offsets::read_source(link, address, &it.group_id)))
+                .await?;
         }
 
         let operators = self.operators(&image, principal);

@@ -6,10 +6,12 @@ use std::fmt::Display;
 
 use bytestring::ByteString;
 use futures_util::future::{BoxFuture, try_join_all};
+use futures_util::{StreamExt, TryStreamExt, stream};
 use goatq_coordinator::group::error::GroupError;
 use goatq_coordinator::group::request::{FetchRequest, ListFilter, OffsetToCommit, TopicToCommit};
 use goatq_metadata::decide::mirrors::{MirrorChange, SettingChange};
 use goatq_metadata::image::{ConfigKind, ConfigResource};
+use goatq_net::pipelines::WIDTH;
 use goatq_protocol::message::OffsetFetchRequest;
 use goatq_protocol::message::offset_fetch::OffsetFetchResponseTopic;
 use goatq_protocol::record::NO_LEADER_EPOCH;
@@ -18,7 +20,7 @@ use goatq_rpc::mirror::{CopiedOffsets, EndOffsets, MirrorCall, MirrorError};
 use goatq_text::host_port::HostPort;
 
 use crate::link::Link;
-use crate::offsets::{OFFSETS_PER_COMMIT, first_error, list_groups, offset_to_commit};
+use crate::offsets::{first_error, list_groups, offset_to_commit};
 use crate::source::check;
 use crate::{Mirrors, queues};
 
@@ -78,17 +80,19 @@ impl Mirrors {
                 ))
             };
             let readers = self.own_readers(&ends.keys().cloned().collect()).await?;
-            for (group, local) in readers.groups {
+            let (link, coordinators) = (&link, &coordinators);
+            let reset = |(group, local): (ByteString, EndOffsets)| async move {
                 let wanted = match coordinators.get(&group) {
-                    Some(address) => read_source(&link, address, &group).await?,
+                    Some(address) => read_source(link, address, &group).await?,
                     None => Vec::new(),
                 };
                 let reset = match link.groups.matches(&group) {
                     true => self.reset_group(&group, local, &wanted, ends).await,
                     false => self.rewind_group(&group, ends).await,
                 };
-                reset.map_err(|error| failure(&group, &error))?;
-            }
+                reset.map_err(|error| failure(&group, &error))
+            };
+            stream::iter(readers.groups).map(Ok).try_for_each_concurrent(WIDTH, reset).await?;
             let queues = queues::copied(&self.applied.image(), mirror_id);
             let groups = self.groups.list(ListFilter::default()).await.map_err(MirrorError::unavailable)?;
             for group in groups.into_iter().filter(|listed| listed.kind == "share").map(|listed| listed.group) {
@@ -140,10 +144,7 @@ impl Mirrors {
         offsets: &[OffsetToCommit],
     ) -> Result<(), GroupError> {
         let topic_id = self.applied.image().topics.id_of(topic).unwrap_or_default();
-        for offsets in offsets.chunks(OFFSETS_PER_COMMIT) {
-            self.commit(group, TopicToCommit { topic: topic.clone(), topic_id, offsets: offsets.to_vec() }).await?;
-        }
-        Ok(())
+        self.commit(group, &[TopicToCommit { topic: topic.clone(), topic_id, offsets: offsets.to_vec() }]).await
     }
 
     async fn reset_group(

@@ -8,6 +8,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytestring::ByteString;
+use futures_util::future::try_join_all;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use goatq_metadata::decide::mirrors::MirrorChange;
 use goatq_metadata::decide::mirrors::reversal::Reclaimed;
@@ -155,16 +156,20 @@ impl Mirrors {
         let image = self.applied.image();
         let offsets = SourceOffsets::read(link, source, promoted).await?;
         let mut plan = Reclaiming::default();
-        for copy in &promoted.topics {
+        let pairs = Vec::from_iter(promoted.topics.iter().filter_map(|copy| {
+            Some((copy, image.topics.by_name(&copy.origin.name).filter(|it| it.id == copy.origin.source_topic_id)?))
+        }));
+        let mut all_logs = Vec::new();
+        for pairs in pairs.chunks(PARALLEL_READS) {
+            let reads = pairs.iter().map(|(copy, local)| self.read_logs(link, source, &offsets, copy, local));
+            all_logs.extend(try_join_all(reads).await?);
+        }
+        for ((copy, local), logs) in pairs.into_iter().zip(all_logs) {
             let name = &copy.origin.name;
-            let Some(local) = image.topics.by_name(name).filter(|it| it.id == copy.origin.source_topic_id) else {
-                continue;
-            };
             let follows = image.topics.mirrors().topic(local.id).filter(|it| !it.promoted).map(|it| it.mirror_id);
             if follows.is_some_and(|mirror_id| mirror_id != link.mirror.id) {
                 return Err(MirrorError::invalid(format!("Another mirror or a restore writes topic {name}.")));
             }
-            let logs = self.read_logs(link, source, &offsets, copy, local).await?;
             let diverged = || (0..).zip(&logs).filter(|(_, log)| log.has_diverged());
             report.diverged.extend(diverged().map(|(partition, log)| Diverged {
                 topic: name.clone(),

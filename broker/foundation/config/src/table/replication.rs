@@ -34,7 +34,8 @@ keys! { pub(super) KEYS:
          leader.replication.throttled.replicas.";
     "mirror.allowed.credentials" List Some(""), Low ReadOnly Any, Honoured
         "Keystore paths, keytab paths, OAuth URLs and config provider references (as provider:path:key) that a mirror \
-         may use for its source. Add GSSAPI to allow Kerberos. ENTRY@HOST allows an entry only for that host.";
+         may use for its source. Add GSSAPI to allow Kerberos, and AWS_MSK_IAM to allow the node's AWS credentials. \
+         ENTRY@HOST allows an entry only for that host.";
     "num.replica.alter.log.dirs.threads" Int None, High ReadOnly AtLeast(1), Honoured
         "Number of replicas moved between log directories concurrently. Defaults to the number of log \
          directories.";

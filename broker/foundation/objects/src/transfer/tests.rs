@@ -70,6 +70,22 @@ async fn a_slow_upload_outlasts_the_timeout_and_is_repeated_if_the_store_is_busy
 }
 
 #[tokio::test]
+async fn status_400_is_repeated_only_with_a_transient_code() {
+    let (listener, bucket, key) = store_with_retry("10s", 100 * STEP).await;
+    let server = tokio::spawn(async move {
+        for code in ["RequestTimeout", "Throttling", "InvalidArgument"] {
+            let mut stream = accept(&listener).await;
+            stream.read_u8().await.unwrap();
+            let response = format!("HTTP/1.1 400 \r\n{OBJECT}\r\n\r\n<Error><Code>{code}</Code></Error>");
+            stream.write_all(response.as_bytes()).await.unwrap();
+        }
+    });
+    let error = bucket.put(&key, vec![0].into()).await.unwrap_err().to_string();
+    assert!(error.contains("InvalidArgument"), "{error}");
+    server.await.unwrap();
+}
+
+#[tokio::test]
 async fn a_slow_download_outlasts_the_timeout_and_continues_after_a_lost_connection() {
     let (listener, bucket, key) = store("2s").await;
     let server = tokio::spawn(async move {

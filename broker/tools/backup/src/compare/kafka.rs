@@ -37,6 +37,7 @@ use goatq_runtime::clock::{Clock, SystemClock};
 use tokio::time::sleep;
 
 use super::log::{Bound, ClusterLog, Log};
+use super::slots::Slots;
 use super::{CompareOptions, Comparison, Difference, kind_of};
 use crate::calls::Leaders;
 use crate::{Meter, transient};
@@ -97,8 +98,8 @@ pub async fn compare_with_kafka(
     options: &CompareOptions,
     meter: &Meter,
 ) -> Result<Option<Comparison>> {
-    let here = &here.portable();
-    let there = &there.portable();
+    let here = &here.portable().pipelined();
+    let there = &there.portable().pipelined();
     // The other brokers' addresses help if a bootstrap broker fails.
     tokio::try_join!(here.cluster(), there.cluster())?;
     if !there.is_goatq().await? {
@@ -179,9 +180,13 @@ async fn compare_records(
     }
     meter.total.set(partitions.len() as u64 * PARTITION_STEPS);
     let leaders = Pair { source: &Leaders::new(admins.source), copy: &Leaders::new(admins.copy) };
+    let (slots, _) =
+        tokio::try_join!(Slots::of_cluster(options.parallel, admins.source, leaders.source), leaders.copy.preload())?;
     let outcomes = stream::iter(partitions).map(async |(topic, partition)| {
+        let taken = slots.take(topic, partition).await?;
+        let fetch_bytes = taken.fetch_bytes;
         let topic_id = Uuid::ZERO;
-        let log = |admin, leaders| ClusterLog { admin, leaders, topic, topic_id, partition, meter };
+        let log = |admin, leaders| ClusterLog { admin, leaders, topic, topic_id, partition, fetch_bytes, meter };
         let logs = Pair { source: &log(admins.source, leaders.source), copy: &log(admins.copy, leaders.copy) };
         let name = format!("{topic}-{partition}");
         match Box::pin(compare_partition(logs, state)).await {
@@ -189,7 +194,7 @@ async fn compare_records(
             Err(error) => Err(error.about(format_args!("cannot read {name}"))),
         }
     });
-    let mut outcomes = outcomes.buffer_unordered(options.parallel);
+    let mut outcomes = outcomes.buffer_unordered(slots.count);
     while let Some((kind, name, outcome)) = outcomes.try_next().await? {
         *comparison.compared.entry(kind).or_default() += 1;
         comparison.lag = comparison.lag.saturating_add(outcome.lag);

@@ -79,6 +79,7 @@ pub(super) struct ClusterLog<'a> {
     /// A [portable](Admin::portable) client does not send it.
     pub(super) topic_id: Uuid,
     pub(super) partition: i32,
+    pub(super) fetch_bytes: i32,
     pub(super) meter: &'a Meter,
 }
 
@@ -138,7 +139,7 @@ impl ClusterLog<'_> {
         read_committed: bool,
     ) -> Result<PartitionData> {
         let started = Instant::now();
-        let mut max_bytes = copy::FETCH_BYTES;
+        let mut max_bytes = self.fetch_bytes;
         while started.elapsed() < THROTTLE_TIMEOUT {
             let partition = self.partition;
             let partitions =

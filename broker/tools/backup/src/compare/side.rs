@@ -15,6 +15,7 @@ use goatq_rpc::queue_backlog::QueueSnapshot;
 
 use super::content::Content;
 use super::log::{Bound, ClusterLog, Fetched, Isolation, Log};
+use super::slots::Slots;
 use super::{CompareOptions, Items};
 use crate::calls::{Leaders, backup_call_any, require_backups};
 use crate::cut::RestorePoint;
@@ -41,6 +42,7 @@ enum Source<'a> {
 }
 
 impl<'a> Side<'a> {
+    /// A [pipelined](Admin::pipelined) client needs far fewer connections.
     pub async fn of_cluster(admin: &'a Admin, options: &CompareOptions) -> Result<Self> {
         require_backups(admin).await?;
         let cluster: ClusterDescription = backup_call_any(admin, &BackupCall::Describe { applied_index: 0 }).await?;
@@ -138,7 +140,20 @@ impl<'a> Side<'a> {
         Ok(groups)
     }
 
-    pub(super) async fn read(&self, topic: &TopicCopy, partition: i32, meter: &Meter) -> Result<Content> {
+    pub(super) async fn slots(&self, parallel: usize) -> Result<Slots> {
+        match &self.source {
+            Source::Cluster(admin, leaders) => Slots::of_cluster(parallel, admin, leaders).await,
+            Source::Backup(_) => Ok(Slots::new(parallel)),
+        }
+    }
+
+    pub(super) async fn read(
+        &self,
+        topic: &TopicCopy,
+        partition: i32,
+        fetch_bytes: i32,
+        meter: &Meter,
+    ) -> Result<Content> {
         let name = &topic.description.name;
         let groups = self.share_groups(name, partition)?;
         let is_compacted = self.manifest.is_compacted(&topic.description);
@@ -158,7 +173,7 @@ impl<'a> Side<'a> {
             }
             Source::Cluster(admin, leaders) => {
                 let topic_id = topic.description.id;
-                let log = ClusterLog { admin, leaders, topic: name, topic_id, partition, meter };
+                let log = ClusterLog { admin, leaders, topic: name, topic_id, partition, fetch_bytes, meter };
                 let mut offset = log.offset(Bound::Start).await?;
                 let end = log.offset(Bound::HighWatermark).await?;
                 let mut content = new_content(offset);

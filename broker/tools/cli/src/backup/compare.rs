@@ -51,7 +51,7 @@ pub struct Compare {
     /// Kinds of state to leave out, separated by commas.
     #[arg(long, value_name = "KINDS", value_delimiter = ',', value_parser = StateKind::ALL.map(StateKind::name))]
     ignore: Vec<String>,
-    /// How many partitions of each side to read at once.
+    /// How many large partitions of each side to read at once. Up to 16 small ones count as one.
     #[arg(long, value_name = "N", default_value_t = 4, value_parser = RangedU64ValueParser::<usize>::from(1..=64))]
     parallel: usize,
     #[command(flatten)]
@@ -86,7 +86,8 @@ impl Compare {
         location: String,
         options: &CompareOptions,
     ) -> anyhow::Result<Comparison> {
-        let here = Side::of_cluster(admin, options).await?;
+        let admin = admin.pipelined();
+        let here = Side::of_cluster(&admin, options).await?;
         let store = StoreArgs { location, store_option: self.store_option.clone(), parallel: self.parallel };
         let source = SourceArgs { store, cluster_id: self.cluster_id.clone() };
         let repository = source.repository(&self.args, self.backup.as_deref()).await?;
@@ -104,7 +105,8 @@ impl Compare {
             if let Some(comparison) = compare_with_kafka(admin, &other, options, meter).await? {
                 return Ok(comparison);
             }
-            let here = Side::of_cluster(admin, options).await?;
+            let [admin, other] = [admin, &other].map(Admin::pipelined);
+            let here = Side::of_cluster(&admin, options).await?;
             let there = Side::of_cluster(&other, options).await.context("--with-cluster")?;
             anyhow::Ok(Box::pin(compare(&here, &there, options, meter)).await?)
         })

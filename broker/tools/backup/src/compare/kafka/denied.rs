@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 
 use goatq_admin::configs::MAX_TOPICS_PER_REQUEST;
 use goatq_admin::{Admin, ErrorKind, Result, Target};
+use goatq_config::internal_topic::is_brokers_own;
 use goatq_protocol::message::DescribeLogDirsRequest;
 use goatq_rpc::inventory::StateKind;
 
 use super::State;
-use super::snapshot::is_internal;
 use crate::compare::{CompareOptions, Comparison, Difference, kind_of};
 use crate::failed;
 
@@ -21,7 +21,7 @@ pub(super) async fn add(source: &Admin, state: &State, options: &CompareOptions,
     let listed: BTreeSet<_> = state.source.topic_names.iter().collect();
     let find = || async {
         let mut names = stored_topics(source).await?;
-        names.retain(|name| !listed.contains(name) && !is_internal(name) && is_wanted(name));
+        names.retain(|name| !listed.contains(name) && !is_brokers_own(name) && is_wanted(name));
         denied_among(source, &Vec::from_iter(names)).await
     };
     let denied = source.retrying(find).await.unwrap_or_else(|error| {

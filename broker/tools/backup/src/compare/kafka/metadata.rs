@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use goatq_admin::Result;
 use goatq_config::table::is_site_key;
 use goatq_config::tiering::is_tiering_key;
+use goatq_metadata::image::ROLE_PREFIX;
 use goatq_rpc::inventory::StateKind;
 use goatq_rpc::mirror::INHERITED_KEYS;
 
@@ -131,9 +132,27 @@ impl Comparison {
         let Some(copy) = &state.copy.acls else {
             return self.add(StateKind::Acls, "all ACLs".to_owned(), Some("enforced"), Some("not enforced"));
         };
+        let principals = &state.scope.principals;
+        let source = &source.iter().map(|acl| principals.map(acl.clone())).collect::<BTreeSet<_>>();
+        let roles = BTreeSet::from_iter(principals.mapped.values().filter_map(|role| role.strip_prefix(ROLE_PREFIX)));
         for acl in source.union(copy) {
-            let [source, copy] = [source, copy].map(|acls| acls.contains(acl).then_some("exists"));
-            self.add(StateKind::Acls, acl.clone(), source, copy);
+            let [source, mut copy] = [source, copy].map(|acls| acls.contains(acl).then(|| "exists".to_owned()));
+            // The operator adds the members of a role that stands for a principal of the source.
+            if source.is_none() && acl.is_membership() && roles.contains(&*acl.resource_name) {
+                let (kind, item) = (StateKind::Acls.name(), acl.to_string());
+                self.expected.push(Difference { kind, item, here: copy, there: None });
+                continue;
+            }
+            if let Some(why) = state.copy.unmatched.get(&*acl.principal).filter(|_| source == copy) {
+                let idle = format!("applies to nobody, because {}", why.cause());
+                if acl.allows || principals.accepted.contains(&*acl.principal) {
+                    let (kind, item) = (StateKind::Acls.name(), acl.to_string());
+                    self.expected.push(Difference { kind, item, here: Some(idle), there: source.clone() });
+                } else {
+                    copy = Some(idle);
+                }
+            }
+            self.add(StateKind::Acls, acl.to_string(), source, copy);
         }
     }
 

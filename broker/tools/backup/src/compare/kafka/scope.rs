@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use goatq_admin::{Admin, Result};
 use goatq_config::schemas;
+use goatq_metadata::decide::mirrors::Principals;
 use goatq_metadata::image::{Acl, PatternType, ResourceType};
 use goatq_rpc::mirror::{MirrorSelection, MirrorState, MirrorStatus};
 use goatq_runtime::re2::{Alphabet, Pattern};
@@ -46,6 +47,7 @@ pub(super) struct Scope {
     /// Whether a partition is about to follow the source again, as after a leader change.
     pub(super) is_recovering: bool,
     pub(super) problems: Vec<String>,
+    pub(super) principals: Principals,
 }
 
 impl Scope {
@@ -60,7 +62,9 @@ impl Scope {
 
     pub(super) fn add(&mut self, status: MirrorStatus) -> Result<()> {
         self.problems.extend(status.all_problems().iter().map(|problem| format!("mirror {}: {problem}", status.name)));
-        let MirrorSelection { topics, excluded_topics, groups, acls } = status.selection;
+        let MirrorSelection { topics, excluded_topics, groups, acls, principals } = status.selection;
+        self.principals.mapped.extend(principals.mapped);
+        self.principals.accepted.extend(principals.accepted);
         let compile = |text: &str| Pattern::new(text, Alphabet::Unicode).map_err(failed);
         self.mirrors.push(Mirror {
             topics: compile(&topics)?,

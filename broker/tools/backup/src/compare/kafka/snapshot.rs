@@ -7,8 +7,11 @@ use goatq_admin::acls::{AclFilter, Permission};
 use goatq_admin::configs::{ConfigEntry, MAX_TOPICS_PER_REQUEST, Resource, describe_request, entries, value_of};
 use goatq_admin::groups::{GroupListing, GroupOffset, GroupType};
 use goatq_admin::{Admin, Result, Target, check};
-use goatq_config::internal_topic::InternalTopic;
+use goatq_config::foreign;
+use goatq_config::internal_topic::is_brokers_own;
+use goatq_metadata::decide::mirrors::Unmatched;
 use goatq_metadata::image::{Acl, AclOperation, PatternType, ResourceType};
+use goatq_net::pipelines::{CONNECTIONS, WIDTH};
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::OffsetFetchRequest;
 use goatq_protocol::message::describe_acls::{AclDescription, DescribeAclsResource};
@@ -55,7 +58,9 @@ pub(super) struct Snapshot {
     /// The selected ones.
     pub(super) topics: BTreeMap<String, Topic>,
     /// `None` without an authorizer.
-    pub(super) acls: Option<BTreeSet<String>>,
+    pub(super) acls: Option<BTreeSet<Acl>>,
+    /// The principals of those that no client of this cluster can have.
+    pub(super) unmatched: BTreeMap<String, Unmatched>,
     pub(super) offsets: Offsets,
     /// Reasons and items.
     pub(super) skipped: Vec<(&'static str, String)>,
@@ -72,7 +77,7 @@ impl Snapshot {
                 read.map_err(|error| error.about("cannot list ACLs, which `--ignore acls` leaves out"))?;
             }
             if options.kinds.contains(&StateKind::Offsets) {
-                snapshot.read_offsets(admin, scope, options.parallel).await.map_err(maybe_stale)?;
+                snapshot.read_offsets(admin, scope).await.map_err(maybe_stale)?;
             }
             Ok(snapshot)
         };
@@ -82,7 +87,7 @@ impl Snapshot {
     async fn read_topics(&mut self, admin: &Admin, scope: &Scope, options: &CompareOptions) -> Result<()> {
         for topic in admin.topics(None).await? {
             let name = topic.name;
-            if topic.internal || is_internal(&name) {
+            if topic.internal || is_brokers_own(&name) {
                 continue;
             }
             self.topic_names.push(name.clone());
@@ -95,8 +100,11 @@ impl Snapshot {
             }
         }
         let resources: Vec<_> = self.topics.keys().cloned().map(Resource::Topic).collect();
-        for resources in resources.chunks(MAX_TOPICS_PER_REQUEST) {
-            for result in admin.send(Target::Any, &describe_request(resources, &[]), 4).await?.results {
+        let describe = async |resources| admin.send(Target::Any, &describe_request(resources, &[]), 4).await;
+        let mut responses = stream::iter(resources.chunks(MAX_TOPICS_PER_REQUEST)).map(describe).buffered(CONNECTIONS);
+        while let Some(response) = responses.try_next().await? {
+            for mut result in response.results {
+                foreign::translate_topic(&mut result.configs);
                 let name = &*result.resource_name;
                 let Some(topic) = self.topics.get_mut(name) else { continue };
                 topic.configs = entries(&result).map_err(|it| it.about(format_args!("the configs of topic {name}")))?;
@@ -112,20 +120,22 @@ impl Snapshot {
         }
         check(response.error_code, response.error_message.as_deref())?;
         let acls = self.acls.insert(BTreeSet::new());
-        acls.extend(stored_memberships(admin).await?.iter().map(Acl::to_string));
+        acls.extend(stored_memberships(admin).await?);
         for resource in &response.resources {
             for entry in &resource.acls {
                 match to_acl(resource, entry) {
-                    Some(acl) if scope.has_acl(&acl) => _ = acls.insert(acl.to_string()),
+                    Some(acl) if scope.has_acl(&acl) => _ = acls.insert(acl),
                     Some(acl) => self.skipped.push(("ACLs outside the mirror", acl.to_string())),
                     None => self.skipped.push(("ACLs of an unknown type", resource.resource_name.to_string())),
                 }
             }
         }
+        let unmatched = admin.unmatched(acls.iter().map(|acl| &*acl.principal).collect()).await?;
+        self.unmatched = unmatched.into_iter().map(|(principal, why)| (principal.to_owned(), why)).collect();
         Ok(())
     }
 
-    async fn read_offsets(&mut self, admin: &Admin, scope: &Scope, parallel: usize) -> Result<()> {
+    async fn read_offsets(&mut self, admin: &Admin, scope: &Scope) -> Result<()> {
         let mut groups = Vec::new();
         for group in admin.all_groups().await? {
             if scope.has_group(&group.name) {
@@ -137,7 +147,7 @@ impl Snapshot {
         let reads = stream::iter(&groups).map(async |group| {
             offsets_of(admin, group).await.map_err(|error| error.about(format_args!("group {}", group.name)))
         });
-        let mut reads = reads.buffer_unordered(parallel);
+        let mut reads = reads.buffer_unordered(WIDTH);
         while let Some(offsets) = reads.try_next().await? {
             for (at, offset) in offsets.into_iter().filter(|(at, _)| self.topics.contains_key(&at.topic)) {
                 if scope.has_offsets(&at.group, &at.topic) {
@@ -149,10 +159,6 @@ impl Snapshot {
         }
         Ok(())
     }
-}
-
-pub(super) fn is_internal(topic: &str) -> bool {
-    InternalTopic::from_name(topic).is_some() || topic == "__remote_log_metadata"
 }
 
 async fn offsets_of(admin: &Admin, group: &GroupListing) -> Result<Offsets> {

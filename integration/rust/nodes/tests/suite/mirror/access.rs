@@ -7,7 +7,7 @@ use goatq_integration::cluster::{send_request, wait_until};
 use goatq_integration::node::{Node, SHORT_SESSIONS, binary, free_port};
 use goatq_protocol::message::DescribeAclsRequest;
 
-use super::{ONE_SHARD, create, fails, goatq, start, succeeds, wait_for};
+use super::{KEEP, ONE_SHARD, create, fails, goatq, start, succeeds, wait_for, write};
 use crate::data_safety::support::wait_ready;
 
 const SECURED: [&str; 3] = [
@@ -80,6 +80,36 @@ fn promoted_topics_keep_their_access_while_the_others_follow() {
     succeeds(&node, "topic describe other");
     succeeds(&node, "mirror delete m --delete-topics");
     assert_eq!(acls(&node), format!("{kept} team:app.orders"));
+}
+
+#[test]
+fn a_deny_that_cannot_match_stops_its_topics_until_it_is_mapped_or_accepted() {
+    let (source, node) = (start(&[SECURED[0], SECURED[1], KEEP], &["pay", "later", "open"]), start(&SECURED, &[]));
+    let deny = |principal: &str, topic: &str| {
+        succeeds(&source, &format!("acl create --deny-principal {principal} --operation Read --topic {topic}"))
+    };
+    deny("Group:guests", "pay");
+    deny("Role:nobody", "open");
+    let create = create(&source);
+    fails(&node, &format!("{create} --dry-run"), "DENYs for Group:guests would apply to nobody here");
+    succeeds(&node, &create);
+    wait_for(&node, "later", "mirroring", 0);
+    fails(&node, "topic describe pay", "not found");
+    fails(&node, "mirror promote m --dry-run", "Group:guests");
+    succeeds(&node, "mirror promote m --topics open");
+
+    deny("Group:interns", "later");
+    assert!(wait_for(&node, "later", "retrying", 0).contains("a DENY for Group:interns"));
+    succeeds(&node, "role add guests ada");
+    let mapped = format!("{create} --replace --map-principal Group:guests=Role:guests");
+    succeeds(&node, &mapped);
+    assert_eq!(write(&source, "later", "secret"), Ok(0));
+    wait_for(&node, "pay", "mirroring", 0);
+    assert!(acls(&node).contains("Role:guests:pay") && !acls(&node).contains("Group:guests"));
+    wait_for(&node, "later", "retrying", 0);
+    succeeds(&node, &format!("{mapped} --accept-deny Group:interns"));
+    wait_for(&node, "later", "mirroring", 1);
+    succeeds(&node, "mirror promote m");
 }
 
 #[test]
