@@ -11,8 +11,6 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, oneshot};
 
-/// The connections per broker. Kafka works on one request of a connection at a time.
-pub const CONNECTIONS: usize = 8;
 const MAX_REQUESTS_PER_CONNECTION: usize = 256;
 /// How many concurrent requests are worth making. It also bounds the responses that their caller holds.
 pub const WIDTH: usize = 512;
@@ -21,20 +19,22 @@ pub const WIDTH: usize = 512;
 pub type Frame = Vec<Bytes>;
 type Waiting<E> = (Frame, oneshot::Sender<Result<Bytes, E>>);
 
-pub struct Pipelines<K, E>(Mutex<BTreeMap<K, Arc<Queue<E>>>>);
+pub struct Pipelines<K, E> {
+    queues: Mutex<BTreeMap<K, Arc<Queue<E>>>>,
+    connections: usize,
+}
 
 struct Queue<E> {
     waiting: Mutex<VecDeque<Waiting<E>>>,
     connections: Semaphore,
 }
 
-impl<K, E> Default for Pipelines<K, E> {
-    fn default() -> Self {
-        Self(Mutex::new(BTreeMap::new()))
-    }
-}
-
 impl<K: Ord + Clone, E: Clone> Pipelines<K, E> {
+    /// Uses up to `connections` per broker. Kafka works on one request of a connection at a time.
+    pub fn new(connections: usize) -> Self {
+        Self { queues: Mutex::default(), connections }
+    }
+
     /// Returns the response to a request. `exchange` sends requests on one connection and returns their responses in
     /// order. Its error is that of all these requests.
     pub async fn send<F>(&self, broker: &K, request: Frame, exchange: impl Fn(Vec<Frame>) -> F) -> Result<Bytes, E>
@@ -70,9 +70,9 @@ impl<K: Ord + Clone, E: Clone> Pipelines<K, E> {
     }
 
     fn queue(&self, broker: &K) -> Arc<Queue<E>> {
-        let mut queues = self.0.lock();
+        let mut queues = self.queues.lock();
         queues.retain(|_, queue| Arc::strong_count(queue) > 1);
-        let new = || Arc::new(Queue { waiting: Mutex::default(), connections: Semaphore::new(CONNECTIONS) });
+        let new = || Arc::new(Queue { waiting: Mutex::default(), connections: Semaphore::new(self.connections) });
         queues.entry(broker.clone()).or_insert_with(new).clone()
     }
 }
@@ -96,6 +96,7 @@ mod tests {
 
     use super::*;
 
+    const CONNECTIONS: usize = 8;
     const ROUND_TRIP: Duration = Duration::from_millis(40);
 
     /// The broker returns each request, and closes the connection on an empty one.
@@ -110,7 +111,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn concurrent_requests_share_a_round_trip() {
-        let pipelines = Pipelines::default();
+        let pipelines = Pipelines::new(CONNECTIONS);
         let started = Instant::now();
         let responses = join_all((0..WIDTH).map(|number| echo(&pipelines, number.to_string()))).await;
         assert_eq!(responses, Vec::from_iter((0..WIDTH).map(|number| Ok(number.to_string().into()))));
@@ -119,14 +120,14 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_failure_reaches_the_requests_of_its_connection() {
-        let pipelines = Pipelines::default();
+        let pipelines = Pipelines::new(CONNECTIONS);
         let responses = join_all((0..2 * CONNECTIONS).map(|length| echo(&pipelines, "x".repeat(length)))).await;
         assert_eq!(responses.iter().filter(|response| response.is_err()).count(), 2);
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_request_outlasts_its_carrier() {
-        let pipelines = Pipelines::default();
+        let pipelines = Pipelines::new(CONNECTIONS);
         let limits = (0..4 * CONNECTIONS).map(|at| if at < CONNECTIONS { ROUND_TRIP / 2 } else { 4 * ROUND_TRIP });
         let results = join_all(limits.map(|limit| timeout(limit, echo(&pipelines, "x".into())))).await;
         assert!(results[..CONNECTIONS].iter().all(Result::is_err));

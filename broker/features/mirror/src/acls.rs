@@ -212,7 +212,8 @@ impl Mirrors {
             planned = steps(&image, id, &found.acls, &boundary);
         }
         let own = image.acls.iter().filter(|acl| acl.allows && image.topics.mirrors().owner_of(acl).is_none());
-        let own = own.filter(|acl| is_selected(link, acl) && !found.acls.contains(*acl));
+        let own =
+            own.filter(|acl| is_selected(link, acl) && !found.acls.contains(*acl) && !link.principals.fills_role(acl));
         planned.notes.extend(own.map(|acl| format!("the {} {ONLY_HERE}", label(acl))));
         Ok((found, planned))
     }

@@ -22,7 +22,6 @@ use goatq_security::providers::PROVIDERS_KEY;
 
 use super::access::AccessChange;
 use super::defaults::{Pin, Requester, accepts_pins};
-use super::denials::IdleAcls;
 use super::link::{Link, pattern, shortened};
 use super::offsets::list_groups;
 use super::source::{SourceMetadata, check};
@@ -35,6 +34,8 @@ const MAX_VALUE_BYTES: usize = i16::MAX as usize;
 const MAX_NAMES: usize = 50;
 const NO_AUTHORIZER: &str = "The source has ACLs, which this cluster would not enforce: every client could read the \
     copies. Set authorizer.class.name on all nodes, or leave the ACLs out with --no-acls.";
+const UNREAD_ACLS: &str = "The mirror copies no new topic until it can read the source's ACLs, because a DENY could get \
+    lost. Give its user Describe on the source's cluster, or leave the ACLs out with --no-acls.";
 
 /// Checks the settings, and drops the client properties that do not concern security.
 pub(crate) fn validate(mirror: &mut MirrorRecord, config: &LiveConfig) -> Result<(), MirrorError> {
@@ -81,7 +82,9 @@ fn unmatched(option: &str, list: &str, source: &SourceMetadata) -> Option<String
 }
 
 async fn scram_users(link: &Link, source: &SourceMetadata) -> Result<Option<String>, MirrorError> {
-    let response = link.source.send(&source.origin, &DescribeUserScramCredentialsRequest { users: None }, 0).await?;
+    // An empty list means all users. To a null one, Kafka 4.4 does not respond if it denies the request.
+    let request = DescribeUserScramCredentialsRequest { users: Some(Vec::new()) };
+    let response = link.source.send(&source.origin, &request, 0).await?;
     check(response.error_code, "its users")?;
     let users: Vec<_> = response.results.into_iter().map(|result| result.user).collect();
     Ok(note("SCRAM passwords", &users, "set them with `goatq user create`, or use --copy users with a goatQ source"))
@@ -128,13 +131,15 @@ impl Mirrors {
             let old = self.find(&command.mirror.name).unwrap_or_default();
             command.mirror.id = old.id;
             command.mirror.properties.extend(old.properties.iter().filter(|it| reverse::is_own_property(it)).cloned());
+            Principals::inherit(&mut command.mirror, &old)
+                .map_err(|error| MirrorError::invalid(format!("Invalid principals: {error}.")))?;
             let link = Link::new(self, Arc::new(command.mirror.clone()))?;
             let source = link.refresh().await?;
             command.mirror.source_cluster_id = source.cluster_id.clone();
             let mut plan = Box::pin(self.plan_topics(&link, &source, None)).await?;
             let pins: Vec<Pin> = std::mem::take(&mut plan.pins).into_values().collect();
             let conflict = plan.conflict.take();
-            let (mut survey, idle) = Box::pin(self.survey(&link, &source, plan)).await?;
+            let (mut survey, holds) = Box::pin(self.survey(&link, &source, plan)).await?;
             // A mirror that already copies the ACLs has a lasting warning, and must be able to get new credentials.
             if old.acls {
                 survey.warnings.append(&mut survey.blockers);
@@ -148,12 +153,11 @@ impl Mirrors {
             if !command.validate_only && !survey.blockers.is_empty() {
                 return Err(MirrorError::invalid(&survey.blockers[0]));
             }
-            // The mirror can begin with the other topics.
-            let denials = shortened(idle.denials(None));
+            // The mirror can begin with the other topics, or wait.
             if command.validate_only {
-                survey.blockers.extend(denials);
+                survey.blockers.extend(holds);
             } else {
-                survey.warnings.extend(denials.iter().map(|denial| format!("{RISK}{denial}")));
+                survey.warnings.extend(holds.iter().map(|hold| format!("{RISK}{hold}")));
             }
             let handover = Box::pin(self.plan_rebuild(&link, &source, caller, &mut survey.warnings)).await?;
             if accepts_pins(&command.mirror) {
@@ -212,7 +216,7 @@ impl Mirrors {
         link: &Link,
         source: &SourceMetadata,
         plan: TopicPlan,
-    ) -> Result<(Survey, IdleAcls), MirrorError> {
+    ) -> Result<(Survey, Vec<String>), MirrorError> {
         let mut notes = shortened(plan.problems);
         for ((config, reason), topics) in &plan.ignored {
             let remedy = format!("goatQ does not support it ({reason}), so remove it from your topic declarations");
@@ -257,24 +261,24 @@ impl Mirrors {
             Err(error) => survey.warnings.push(format!("the broker settings are not compared: {error}")),
         }
         survey.warnings.extend(origins::warnings(link, source, configs.as_deref().unwrap_or_default()));
-        let idle = self.add_acls(&mut survey, link, source).await;
+        let holds = self.add_acls(&mut survey, link, source).await;
         self.add_settings(&mut survey, link, source).await?;
         let has_queues = !self.survey_queues(link, source).await.wanted.is_empty();
         let may_exist = |kind| configs.as_ref().map_or(true, |configs| may_have(kind, configs, has_queues));
         let carried = |kind: StateKind| if may_exist(kind) { kind.in_mirror() } else { Carried::Yes };
         survey.not_copied.extend(StateKind::left_behind(carried));
         survey.warnings = shortened(survey.warnings);
-        Ok((survey, idle))
+        Ok((survey, holds))
     }
 
-    async fn add_acls(&self, survey: &mut Survey, link: &Link, source: &SourceMetadata) -> IdleAcls {
+    /// Returns why the mirror will hold topics back.
+    async fn add_acls(&self, survey: &mut Survey, link: &Link, source: &SourceMetadata) -> Vec<String> {
         let (found, steps) = match self.survey_acls(link, source).await {
             Ok(surveyed) => surveyed,
             Err(error) => {
+                survey.not_copied.push(format!("ACLs: {error}"));
                 let is_enforced = self.config.current().security.access.is_some();
-                let effect = if is_enforced { ", and so any new topic" } else { "" };
-                survey.not_copied.push(format!("ACLs{effect}: {error}"));
-                return IdleAcls::default();
+                return Vec::from_iter(is_enforced.then(|| UNREAD_ACLS.to_owned()));
             }
         };
         let image = self.applied.image();
@@ -312,7 +316,7 @@ impl Mirrors {
         let is_unused = |role: &String| found.acls.iter().all(|acl| acl.principal != *role);
         let unused = link.principals.mapped.iter().filter(|(_, role)| is_unused(role)).map(|(from, _)| from);
         survey.warnings.extend(note("--map-principal matches no ACL", &Vec::from_iter(unused), "check the spelling"));
-        idle
+        shortened(idle.denials(None))
     }
 
     async fn add_settings(&self, survey: &mut Survey, link: &Link, source: &SourceMetadata) -> Result<(), MirrorError> {

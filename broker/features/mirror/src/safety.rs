@@ -39,11 +39,11 @@ const MIN_ISR: &str = "First lower the topics' min.insync.replicas to fit, or wr
 const TIMESTAMPS: &str = "topics without a value of their own refuse timestamps that the source accepts";
 
 /// Prefixes of further keys that clients notice. Their defaults differ between releases too.
-const CLIENT_KEYS: &str = "connections.max. fetch.max. group. log.cleaner.enable max.connection offset.metadata. \
-    producer.id. socket.request. transactional.id.";
-/// The same for features that are off by default. These are compared if the source's operator has set them.
-const FEATURE_KEYS: &str = "delegation.token. remote.log.storage.system. replica.selector. sasl.enabled. \
-    sasl.kerberos. sasl.oauthbearer. ssl.client.auth ssl.principal.";
+const CLIENT_KEYS: &str = "connections.max. fetch.max. group. log.cleaner.enable offset.metadata. producer.id. \
+    socket.request. transactional.id.";
+/// The same for features and limits that Kafka leaves off. These are compared if the source's operator has set them.
+const FEATURE_KEYS: &str = "delegation.token. max.connection remote.log.storage.system. replica.selector. \
+    sasl.enabled. sasl.kerberos. sasl.oauthbearer. ssl.client.auth ssl.principal.";
 
 /// Each key, with when it is weaker here and what follows from that.
 const SETTINGS: [(&str, Weaker, &str); 23] = [
@@ -305,6 +305,16 @@ mod tests {
             let text = remedy(table::broker_key(key).unwrap(), source, here);
             assert!(text.contains(advice), "{text}");
         }
+    }
+
+    #[test]
+    fn a_limit_on_connections_is_compared_only_if_the_operator_has_set_it() {
+        let count = |config_source| {
+            let (name, value) = ("max.connections".into(), Some("2147483647".into()));
+            compared_values(&[DescribeConfigsResourceResult { name, value, config_source, ..Default::default() }]).len()
+        };
+        // Kafka's codes for a default and for a broker's file.
+        assert_eq!([5, 4].map(count), [0, 1]);
     }
 
     #[test]

@@ -12,7 +12,7 @@ use futures_util::future::{BoxFuture, try_join_all};
 use goatq_metadata::format::FORMAT_FEATURE;
 use goatq_metadata::record::MirrorRecord;
 use goatq_net::client::{Client, ClientError};
-use goatq_net::pipelines::{self, Frame, Pipelines};
+use goatq_net::pipelines::{Frame, Pipelines};
 use goatq_net::pool::{ConnectionPool, Resend};
 use goatq_net::{Transport, dialer};
 use goatq_protocol::client::ClientCodec;
@@ -37,8 +37,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a source broker may send nothing while a response is due.
 pub(crate) const READ_TIMEOUT: Duration = Duration::from_secs(15);
 const MAX_RESPONSE_BYTES: usize = 256 << 20;
-/// Idle connections kept per source broker.
-const MAX_IDLE_CONNECTIONS: usize = pipelines::CONNECTIONS + 1;
+/// Per broker, beside those of the fetchers. They stay open, and count toward the source's `max.connections.per.ip`.
+const CONNECTIONS: usize = 2;
 /// The first Metadata version with leader epochs, from Kafka 2.1.
 const MIN_METADATA_VERSION: i16 = 7;
 const LIST_OFFSETS_VERSION: i16 = 7;
@@ -194,8 +194,8 @@ impl Source {
             transport,
             bootstrap,
             known: Mutex::default(),
-            pool: ConnectionPool::new(MAX_IDLE_CONNECTIONS),
-            pipelines: Pipelines::default(),
+            pool: ConnectionPool::new(CONNECTIONS),
+            pipelines: Pipelines::new(CONNECTIONS),
             versions: Mutex::default(),
             correlation_id: AtomicI32::new(0),
         })
@@ -228,7 +228,7 @@ impl Source {
     }
 
     /// Sends a request in the newest version that the broker supports, up to `max_version`. Concurrent requests share
-    /// their round trips; see [`pipelines`].
+    /// their round trips; see [`Pipelines`].
     pub(crate) async fn send<R: Request>(
         &self,
         address: &HostPort,

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use bytestring::ByteString;
 use futures_util::future::{BoxFuture, join_all, select_ok};
 use goatq_net::client::{Client, ClientError};
-use goatq_net::pipelines::{self, Frame, Pipelines};
+use goatq_net::pipelines::{Frame, Pipelines};
 use goatq_net::pool::{ConnectionPool, Resend};
 use goatq_protocol::ApiKey;
 use goatq_protocol::client::ClientCodec;
@@ -36,6 +36,8 @@ pub(crate) const HEDGE_DELAY: Duration = Duration::from_secs(1);
 const MAX_HEDGES: usize = 3;
 const BACKOFF: ExponentialBackoff = ExponentialBackoff::from_millis(25, 1_000);
 const MAX_IDLE_PER_BROKER: usize = 4;
+/// The connections per broker of a [pipelined](Admin::pipelined) client.
+const PIPELINES: usize = 8;
 
 /// Opens authenticated connections. It reports a rejected login as [`io::ErrorKind::PermissionDenied`].
 pub trait Connector: Send + Sync {
@@ -161,12 +163,12 @@ impl Admin {
         Self { is_portable: true, ..Self::new(self.connector.clone(), &self.client_id, self.retry_for) }
     }
 
-    /// Returns a client of the same cluster whose concurrent requests share round trips; see [`pipelines`]. It may
+    /// Returns a client of the same cluster whose concurrent requests share round trips; see [`Pipelines`]. It may
     /// send a request twice, and a request that a broker holds delays others.
     pub fn pipelined(&self) -> Self {
         Self {
-            pipelines: Some(Pipelines::default()),
-            pool: ConnectionPool::new(pipelines::CONNECTIONS),
+            pipelines: Some(Pipelines::new(PIPELINES)),
+            pool: ConnectionPool::new(PIPELINES),
             brokers: self.brokers.lock().clone().into(),
             is_portable: self.is_portable,
             ..Self::new(self.connector.clone(), &self.client_id, self.retry_for)

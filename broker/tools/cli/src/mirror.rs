@@ -318,7 +318,8 @@ async fn create(client: &ClientArgs, admin: &Admin, arguments: &CreateArgs) -> a
     let (mut survey, warning): (Survey, _) = call_with_config(admin, arguments.source_config.as_deref(), call).await?;
     survey.warnings.extend(warning);
     anyhow::ensure!(
-        arguments.copy.iter().all(|kind| survey.copies.contains(kind)) && survey.principals == arguments.principals(),
+        arguments.copy.iter().all(|kind| survey.copies.contains(kind))
+            && (arguments.principals().is_empty() || !survey.principals.is_empty()),
         "the broker runs an earlier release and ignored --copy, --map-principal or --accept-deny; upgrade the cluster, \
          and repeat with --replace"
     );

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use crate::image::{Acl, GROUP_PREFIX, ROLE_PREFIX};
-use crate::record::MirrorRecord;
+use crate::record::{MirrorRecord, SourceProperty};
 
 /// The property of a mirror that holds its [`Principals`] as JSON.
 pub const PRINCIPALS_PROPERTY: &str = "goatq.principals";
@@ -26,8 +26,31 @@ impl Principals {
         stored.map_or(Ok(Self::default()), |property| serde_json::from_str(&property.value))
     }
 
+    /// Keeps the mappings of a replaced mirror, unless the new one decides on those principals. Its DENYs would get
+    /// lost otherwise, while the copied records stay.
+    pub fn inherit(mirror: &mut MirrorRecord, old: &MirrorRecord) -> serde_json::Result<()> {
+        let mut principals = Self::of(mirror)?;
+        for (principal, role) in Self::of(old)?.mapped {
+            if !principals.accepted.contains(&principal) {
+                principals.mapped.entry(principal).or_insert(role);
+            }
+        }
+        if !principals.is_empty() {
+            let value = serde_json::to_string(&principals)?.into();
+            mirror.properties.retain(|property| property.key != PRINCIPALS_PROPERTY);
+            mirror.properties.push(SourceProperty { key: PRINCIPALS_PROPERTY.into(), value });
+        }
+        Ok(())
+    }
+
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
+    }
+
+    /// Returns whether an ACL makes somebody a member of a mapped role. The operator adds those here.
+    pub fn fills_role(&self, acl: &Acl) -> bool {
+        acl.is_membership()
+            && self.mapped.values().any(|role| role.strip_prefix(ROLE_PREFIX) == Some(&acl.resource_name))
     }
 
     /// Returns the copy of a source's ACL.

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use goatq_admin::Result;
 use goatq_config::table::is_site_key;
 use goatq_config::tiering::is_tiering_key;
-use goatq_metadata::image::ROLE_PREFIX;
 use goatq_rpc::inventory::StateKind;
 use goatq_rpc::mirror::INHERITED_KEYS;
 
@@ -134,11 +133,9 @@ impl Comparison {
         };
         let principals = &state.scope.principals;
         let source = &source.iter().map(|acl| principals.map(acl.clone())).collect::<BTreeSet<_>>();
-        let roles = BTreeSet::from_iter(principals.mapped.values().filter_map(|role| role.strip_prefix(ROLE_PREFIX)));
         for acl in source.union(copy) {
             let [source, mut copy] = [source, copy].map(|acls| acls.contains(acl).then(|| "exists".to_owned()));
-            // The operator adds the members of a role that stands for a principal of the source.
-            if source.is_none() && acl.is_membership() && roles.contains(&*acl.resource_name) {
+            if source.is_none() && principals.fills_role(acl) {
                 let (kind, item) = (StateKind::Acls.name(), acl.to_string());
                 self.expected.push(Difference { kind, item, here: copy, there: None });
                 continue;

@@ -11,7 +11,7 @@ use goatq_config::foreign;
 use goatq_config::internal_topic::is_brokers_own;
 use goatq_metadata::decide::mirrors::Unmatched;
 use goatq_metadata::image::{Acl, AclOperation, PatternType, ResourceType};
-use goatq_net::pipelines::{CONNECTIONS, WIDTH};
+use goatq_net::pipelines::WIDTH;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::OffsetFetchRequest;
 use goatq_protocol::message::describe_acls::{AclDescription, DescribeAclsResource};
@@ -101,7 +101,8 @@ impl Snapshot {
         }
         let resources: Vec<_> = self.topics.keys().cloned().map(Resource::Topic).collect();
         let describe = async |resources| admin.send(Target::Any, &describe_request(resources, &[]), 4).await;
-        let mut responses = stream::iter(resources.chunks(MAX_TOPICS_PER_REQUEST)).map(describe).buffered(CONNECTIONS);
+        let mut responses =
+            stream::iter(resources.chunks(MAX_TOPICS_PER_REQUEST)).map(describe).buffered(options.parallel);
         while let Some(response) = responses.try_next().await? {
             for mut result in response.results {
                 foreign::translate_topic(&mut result.configs);

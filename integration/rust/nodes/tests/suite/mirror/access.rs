@@ -102,13 +102,15 @@ fn a_deny_that_cannot_match_stops_its_topics_until_it_is_mapped_or_accepted() {
     assert!(wait_for(&node, "later", "retrying", 0).contains("a DENY for Group:interns"));
     succeeds(&node, "role add guests ada");
     let mapped = format!("{create} --replace --map-principal Group:guests=Role:guests");
-    succeeds(&node, &mapped);
+    assert!(!succeeds(&node, &mapped).contains("only in this cluster"));
     assert_eq!(write(&source, "later", "secret"), Ok(0));
     wait_for(&node, "pay", "mirroring", 0);
     assert!(acls(&node).contains("Role:guests:pay") && !acls(&node).contains("Group:guests"));
     wait_for(&node, "later", "retrying", 0);
-    succeeds(&node, &format!("{mapped} --accept-deny Group:interns"));
+    succeeds(&node, &format!("{create} --replace --accept-deny Group:interns"));
     wait_for(&node, "later", "mirroring", 1);
+    sync(&node, "m");
+    assert!(acls(&node).contains("Role:guests:pay"), "a replaced mirror keeps its mappings");
     succeeds(&node, "mirror promote m");
 }
 
