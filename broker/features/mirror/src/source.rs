@@ -38,7 +38,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) const READ_TIMEOUT: Duration = Duration::from_secs(15);
 const MAX_RESPONSE_BYTES: usize = 256 << 20;
 /// Per broker, beside those of the fetchers. They stay open, and count toward the source's `max.connections.per.ip`.
-const CONNECTIONS: usize = 2;
+const CONNECTIONS: usize = 4;
 /// The first Metadata version with leader epochs, from Kafka 2.1.
 const MIN_METADATA_VERSION: i16 = 7;
 const LIST_OFFSETS_VERSION: i16 = 7;
