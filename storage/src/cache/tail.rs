@@ -36,6 +36,9 @@ pub(crate) const OVERHEAD: u64 = 160;
 /// leaves as much.
 const BASE_BYTES: u64 = 64 << 20;
 
+/// Batches in the arena wait this many ticks for a reader that has paused. Others go after [`MAX_AGE_TICKS`].
+const MAX_PAUSE_TICKS: usize = 600;
+
 /// The bytes of a batch, in the memory where they may stay.
 #[derive(Clone, Debug)]
 pub(crate) struct Held {
@@ -52,18 +55,28 @@ pub(crate) struct TailBudget {
     configured: u64,
     limit: AtomicU64,
     front: AtomicU64,
-    /// The front at each of the last ticks.
+    /// The front at each of the last ticks, newest first.
     fronts: Mutex<VecDeque<u64>>,
-    /// Batches up to this stamp are too old.
+    /// Batches up to this stamp are too old, unless a reader awaits them.
     expired: AtomicU64,
+    /// Batches and reads up to this stamp are too old in any case.
+    abandoned: AtomicU64,
 }
 
 impl TailBudget {
     pub(crate) fn new(limit: u64) -> TailBudget {
         let arena = Arena::default();
         arena.set_limit(limit);
-        let [front, expired] = [0; 2].map(AtomicU64::new);
-        TailBudget { arena, configured: limit, limit: limit.into(), front, fronts: Mutex::default(), expired }
+        let [front, expired, abandoned] = [0; 3].map(AtomicU64::new);
+        TailBudget {
+            arena,
+            configured: limit,
+            limit: limit.into(),
+            front,
+            fronts: Mutex::default(),
+            expired,
+            abandoned,
+        }
     }
 
     fn base(&self) -> u64 {
@@ -96,19 +109,21 @@ impl TailBudget {
 
     /// Returns the stamp up to which a log's batches must be evicted.
     fn floor(&self, uses_whole_budget: bool) -> u64 {
-        let depth = if uses_whole_budget { self.limit() } else { self.base() };
-        self.front().saturating_sub(depth).max(self.expired.load(Ordering::Relaxed))
+        let (depth, too_old) =
+            if uses_whole_budget { (self.limit(), &self.abandoned) } else { (self.base(), &self.expired) };
+        self.front().saturating_sub(depth).max(too_old.load(Ordering::Relaxed))
     }
 
     /// Ages the cached batches. Called about once a second. Returns whether a sweep of all tail caches is due.
     pub(crate) fn tick(&self) -> bool {
-        let before = self.floor(true);
         let mut fronts = self.fronts.lock();
-        fronts.push_back(self.front());
-        if fronts.len() > MAX_AGE_TICKS {
-            self.expired.store(fronts.pop_front().unwrap_or(0), Ordering::Relaxed);
-        }
-        self.floor(true) > before
+        fronts.push_front(self.front());
+        fronts.truncate(MAX_PAUSE_TICKS + 1);
+        let floor = self.front().saturating_sub(self.limit());
+        let advance = |stamp: &AtomicU64, age: usize| {
+            fronts.get(age).is_some_and(|&front| stamp.swap(front, Ordering::Relaxed).max(floor) < front)
+        };
+        advance(&self.expired, MAX_AGE_TICKS) | advance(&self.abandoned, MAX_PAUSE_TICKS)
     }
 
     /// Charges `cost` bytes to the budget. Returns their stamp and whether a sweep of all tail caches is due.
@@ -211,7 +226,7 @@ impl Tail {
     pub(crate) fn trim(&mut self, budget: &TailBudget, pinned: i64) {
         let near_end =
             if self.unread > NEAR_END_BYTES { u64::MAX } else { self.appended_bytes.saturating_sub(NEAR_END_BYTES) };
-        let has_reader = self.read_at.is_some_and(|at| at >= budget.expired.load(Ordering::Relaxed));
+        let has_reader = self.read_at.is_some_and(|at| at >= budget.abandoned.load(Ordering::Relaxed));
         let is_evictable = |cached: &CachedBatch, readers: &Readers| {
             let is_unwanted = !cached.is_in_arena && cached.appended_bytes <= near_end;
             let is_oversized = cached.len() as u64 + OVERHEAD > budget.limit();
@@ -393,8 +408,20 @@ mod tests {
         assert!(budget.resize(-1));
         assert!((0..MAX_AGE_TICKS).all(|_| !budget.tick()));
         assert_eq!(kept(), 64);
+        assert!(budget.tick());
+        assert!((MAX_AGE_TICKS + 1..MAX_PAUSE_TICKS).all(|_| !budget.tick()));
+        assert_eq!(kept(), 64, "the reader may return");
         assert!(budget.tick() && !budget.tick());
         assert_eq!(kept(), 0);
+    }
+
+    #[test]
+    fn batches_that_no_reader_awaits_go_sooner() {
+        let (budget, mut tail) = (TailBudget::new(1 << 30), Tail::default());
+        tail.push(&budget, (0, 0), Held { is_in_arena: true, ..batch(1 << 20) }, i64::MAX);
+        assert!((0..MAX_AGE_TICKS).all(|_| !budget.tick()) && budget.tick());
+        tail.trim(&budget, i64::MAX);
+        assert!(tail.is_empty());
     }
 
     #[test]

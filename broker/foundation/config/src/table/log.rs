@@ -107,7 +107,7 @@ keys! { pub(super) KEYS:
     "log.segment.delete.delay.ms" Long Some("60000"), High Cluster AtLeast(0), Honoured
         "How long files of deleted segments and partitions stay on disk before they are removed.";
     "log.tail.cache.bytes" Long None, Medium ReadOnly AtLeast(0), Honoured
-        "Most memory for recent records, divided among the log directories. Records stay for up to 30 seconds, while \
+        "Most memory for recent records, divided among the log directories. Records stay for up to 10 minutes, while \
          a quarter of the memory is free. Readers of older records share another eighth of this amount.";
     "max.decompressed.message.bytes" Int Some("2147483639"), Medium Cluster Between(1, 2147483639), Honoured
         "Largest decompressed size of a batch, bytes. The broker decompresses every produced batch to validate it.";
