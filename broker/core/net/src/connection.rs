@@ -36,7 +36,7 @@ use super::service::{Outcome, Service, Started};
 use super::transport::{ReadSide, Stream};
 use in_flight::{InFlight, InFlightGuard, PendingWrite, Progress, first_poll, poll_outcome};
 use reader::{PendingFrame, Reader};
-use window::Window;
+use window::{INITIAL_REQUESTS, Window};
 
 /// How often a connection with a partial frame, unread responses or a scheduled close checks its deadlines.
 const BUSY_TICK: Duration = Duration::from_millis(500);
@@ -44,6 +44,8 @@ const BUSY_TICK: Duration = Duration::from_millis(500);
 const IDLE_TICK: Duration = Duration::from_secs(15);
 /// How long the started requests of a revoked session get their responses. One of them may have deleted the user.
 const REVOCATION_GRACE: Duration = Duration::from_secs(2);
+/// What a waiting request holds beside its frame. Those beyond [`INITIAL_REQUESTS`] are charged for it.
+const STATE_BYTES: usize = 4 << 10;
 
 /// Limits of one connection.
 #[derive(Debug, Clone)]
@@ -359,6 +361,12 @@ impl Connection {
                 self.held = Some(held);
                 break;
             }
+            let is_deep = self.in_flight.len() >= INITIAL_REQUESTS;
+            let state = if is_deep { self.memory.requests.try_charge(STATE_BYTES) } else { None };
+            if is_deep && state.is_none() {
+                self.held = Some(held);
+                break;
+            }
             let is_covered =
                 held.charge.is_none() && self.uncharged_bytes + held.frame.len() <= self.memory.allowance();
             let charge = match held.charge {
@@ -372,7 +380,7 @@ impl Connection {
                 self.held = Some(PendingFrame { frame: held.frame, charge });
                 break;
             }
-            self.start(held.frame, charge, pipelined);
+            self.start(held.frame, charge, state, pipelined);
             if !pipelined && self.reader.frames.pending() > 0 && self.activity.turns.is_over() {
                 return true;
             }
@@ -392,7 +400,7 @@ impl Connection {
         Ok(next)
     }
 
-    fn start(&mut self, frame: Bytes, charge: Option<Charge>, pipelined: bool) {
+    fn start(&mut self, frame: Bytes, charge: Option<Charge>, state: Option<Charge>, pipelined: bool) {
         self.requests += 1;
         let bytes = frame.len();
         let uncharged_bytes = if charge.is_none() { bytes } else { 0 };
@@ -420,7 +428,14 @@ impl Connection {
         let write = (pipelined && matches!(progress, Progress::Running(_))).then(|| self.enter_window(bytes));
         let counted = InFlightGuard::new(&self.shared.metrics);
         self.uncharged_bytes += uncharged_bytes;
-        self.in_flight.push_back(InFlight { progress, charge, uncharged_bytes, write, _counted: counted });
+        self.in_flight.push_back(InFlight {
+            progress,
+            charge,
+            uncharged_bytes,
+            write,
+            _state: state,
+            _counted: counted,
+        });
     }
 
     fn enter_window(&mut self, request_bytes: usize) -> PendingWrite {

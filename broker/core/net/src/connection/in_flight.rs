@@ -22,6 +22,7 @@ pub(super) struct InFlight {
     pub(super) uncharged_bytes: usize,
     /// Set for a pipelined request that has to wait.
     pub(super) write: Option<PendingWrite>,
+    pub(super) _state: Option<Charge>,
     pub(super) _counted: InFlightGuard,
 }
 

@@ -6,6 +6,7 @@
 //! - While requests take less than the horizon, the window doubles with each round trip.
 //! - All windows together hold what the disk or link does in one horizon. A request therefore waits about that much
 //!   longer than in Kafka, which takes one request of each connection.
+//! - Beyond [`INITIAL_REQUESTS`], only completed bytes count. So small requests queue no deeper on a saturated disk.
 //! - Late requests count for less, so under heavy overload each connection is down to one.
 
 use std::time::Duration;
@@ -13,9 +14,12 @@ use std::time::Duration;
 /// What a connection without recent requests may have in flight. Small requests stay within it. It is less than the
 /// one request that Kafka takes from a bulk load.
 const INITIAL_BYTES: f64 = (512 << 10) as f64;
+/// How many requests may share those bytes.
+pub(super) const INITIAL_REQUESTS: usize = 64;
 
 #[derive(Debug)]
 pub(super) struct Window {
+    requests: usize,
     in_flight_bytes: usize,
     /// The bytes of completed requests, as of `updated`. They fade over one horizon.
     completed_bytes: f64,
@@ -26,22 +30,25 @@ pub(super) struct Window {
 
 impl Default for Window {
     fn default() -> Self {
-        Self { in_flight_bytes: 0, completed_bytes: 0.0, updated: Duration::ZERO, timeliness: 1.0 }
+        Self { requests: 0, in_flight_bytes: 0, completed_bytes: 0.0, updated: Duration::ZERO, timeliness: 1.0 }
     }
 }
 
 impl Window {
     pub(super) fn is_open(&self) -> bool {
-        self.in_flight_bytes as f64 <= self.completed_bytes + INITIAL_BYTES * self.timeliness
+        let initial = if self.requests < INITIAL_REQUESTS { INITIAL_BYTES * self.timeliness } else { 0.0 };
+        self.in_flight_bytes as f64 <= self.completed_bytes + initial
     }
 
     pub(super) fn on_start(&mut self, bytes: usize, horizon: Duration, now: Duration) {
         self.fade(horizon, now);
+        self.requests += 1;
         self.in_flight_bytes += bytes;
     }
 
     pub(super) fn on_completion(&mut self, bytes: usize, started: Duration, horizon: Duration, now: Duration) {
         self.fade(horizon, now);
+        self.requests -= 1;
         self.in_flight_bytes -= bytes;
         self.timeliness = horizon.div_duration_f64(now.saturating_sub(started)).min(1.0);
         self.completed_bytes += bytes as f64 * self.timeliness;
@@ -71,7 +78,7 @@ mod tests {
         let [mut now, mut free_at, mut longest] = [Duration::ZERO; 3];
         while now.as_secs() < 100 {
             for (producer, window) in windows.iter_mut().enumerate() {
-                while window.is_open() && window.in_flight_bytes < 64 * bytes {
+                while window.is_open() && window.requests < 1024 {
                     window.on_start(bytes, HORIZON, now);
                     free_at = free_at.max(now) + Duration::from_secs_f64(bytes as f64 / bandwidth);
                     queue.push_back((producer, now, free_at + Duration::from_millis(round_trip_ms)));
@@ -99,6 +106,13 @@ mod tests {
     fn a_long_link_is_filled() {
         assert!(run(1, MB, 100e6, 300).0[0] > 95.0);
         assert!(run(1, 1000, 100e6, 2000).0[0] > 0.031, "64 small requests per round trip");
+        assert!(run(1, 1000, 100e6, 20).0[0] > 50.0, "1,024 small requests per round trip");
+    }
+
+    #[test]
+    fn small_producers_on_a_full_link_wait_no_longer_than_with_64_requests_each() {
+        let (_, longest) = run(200, 1000, 1e6, 1);
+        assert!(longest < 200.0 * 64.0 * 1000.0 / 1e6 + 0.1, "{longest} s");
     }
 
     #[test]

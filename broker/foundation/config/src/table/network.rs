@@ -54,7 +54,7 @@ keys! { pub(super) KEYS:
         "The broker reads a further request from a connection only while it can complete the earlier ones in about \
          this time. Keep it above three round trips between brokers. A lower value shortens the wait of clients that \
          share a partition with a bulk load.";
-    "max.in.flight.requests.per.connection" Int Some("64"), Medium ReadOnly AtLeast(1), Honoured
+    "max.in.flight.requests.per.connection" Int Some("1024"), Medium ReadOnly AtLeast(1), Honoured
         "Maximum number of in-flight requests per connection. At the limit, the broker stops reading from the \
          connection.";
     "network.thread.linger.us" Int Some("0"), Low Cluster Between(0, 10_000), Honoured
