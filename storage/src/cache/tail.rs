@@ -417,7 +417,8 @@ mod tests {
 
     #[test]
     fn batches_that_no_reader_awaits_go_sooner() {
-        let (budget, mut tail) = (TailBudget::new(1 << 30), Tail::default());
+        let budget = TailBudget::new(1 << 30);
+        let mut tail = Tail::default();
         tail.push(&budget, (0, 0), Held { is_in_arena: true, ..batch(1 << 20) }, i64::MAX);
         assert!((0..MAX_AGE_TICKS).all(|_| !budget.tick()) && budget.tick());
         tail.trim(&budget, i64::MAX);

@@ -190,7 +190,8 @@ impl Mirrors {
             let source = &source;
             let copy = |(&partition, &end): (&i32, &i64)| async move {
                 let key = ShareKey { group: group.clone(), topic: topic.id, partition };
-                let (group, name) = (group.clone(), topic.name.clone());
+                let group = group.clone();
+                let name = topic.name.clone();
                 let request =
                     QueueBacklogRequest { operation: EXPORT, group, topic: name, partition, ..Default::default() };
                 match source.snapshot((link, coordinator), request).await?.filter(|_| follows(topic.id)) {

@@ -310,7 +310,8 @@ mod tests {
     #[test]
     fn a_limit_on_connections_is_compared_only_if_the_operator_has_set_it() {
         let count = |config_source| {
-            let (name, value) = ("max.connections".into(), Some("2147483647".into()));
+            let name = "max.connections".into();
+            let value = Some("2147483647".into());
             compared_values(&[DescribeConfigsResourceResult { name, value, config_source, ..Default::default() }]).len()
         };
         // Kafka's codes for a default and for a broker's file.

@@ -80,7 +80,8 @@ impl Mirrors {
                 ))
             };
             let readers = self.own_readers(&ends.keys().cloned().collect()).await?;
-            let (link, coordinators) = (&link, &coordinators);
+            let link = &link;
+            let coordinators = &coordinators;
             let reset = |(group, local): (ByteString, EndOffsets)| async move {
                 let wanted = match coordinators.get(&group) {
                     Some(address) => read_source(link, address, &group).await?,

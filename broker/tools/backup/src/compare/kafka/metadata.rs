@@ -136,14 +136,16 @@ impl Comparison {
         for acl in source.union(copy) {
             let [source, mut copy] = [source, copy].map(|acls| acls.contains(acl).then(|| "exists".to_owned()));
             if source.is_none() && principals.fills_role(acl) {
-                let (kind, item) = (StateKind::Acls.name(), acl.to_string());
+                let kind = StateKind::Acls.name();
+                let item = acl.to_string();
                 self.expected.push(Difference { kind, item, here: copy, there: None });
                 continue;
             }
             if let Some(why) = state.copy.unmatched.get(&*acl.principal).filter(|_| source == copy) {
                 let idle = format!("applies to nobody, because {}", why.cause());
                 if acl.allows || principals.accepted.contains(&*acl.principal) {
-                    let (kind, item) = (StateKind::Acls.name(), acl.to_string());
+                    let kind = StateKind::Acls.name();
+                    let item = acl.to_string();
                     self.expected.push(Difference { kind, item, here: Some(idle), there: source.clone() });
                 } else {
                     copy = Some(idle);

@@ -84,7 +84,8 @@ fn promoted_topics_keep_their_access_while_the_others_follow() {
 
 #[test]
 fn a_deny_that_cannot_match_stops_its_topics_until_it_is_mapped_or_accepted() {
-    let (source, node) = (start(&[SECURED[0], SECURED[1], KEEP], &["pay", "later", "open"]), start(&SECURED, &[]));
+    let source = start(&[SECURED[0], SECURED[1], KEEP], &["pay", "later", "open"]);
+    let node = start(&SECURED, &[]);
     let deny = |principal: &str, topic: &str| {
         succeeds(&source, &format!("acl create --deny-principal {principal} --operation Read --topic {topic}"))
     };
