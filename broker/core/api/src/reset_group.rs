@@ -99,16 +99,7 @@ fn translate(cx: &RequestContext, request: &ResetGroupRequest) -> (PartitionOffs
         }
         topics.push(TopicToCommit { topic: topic.name.clone(), topic_id: topic.id, offsets });
     }
-    let commit = CommitRequest {
-        group: request.group.clone(),
-        member: ByteString::new(),
-        instance: None,
-        generation: -1,
-        retention_ms: None,
-        supports_group_not_found: true,
-        transaction: None,
-        topics,
-    };
+    let commit = CommitRequest::without_member(request.group.clone(), topics);
     let consumer_session_timeout = group_settings(cx, &request.group).consumers.session_timeout;
     (all, ResetRequest { commit, bases, removes_members: request.removes_members, consumer_session_timeout })
 }

@@ -16,7 +16,7 @@ use super::boundary::is_on_subject;
 use super::create::note;
 use super::link::Link;
 
-/// ACLs that apply to somebody on the source and to nobody here, by their principal.
+/// ACLs that match a client on the source and none here, by their principal.
 #[derive(Default)]
 pub(crate) struct IdleAcls(BTreeMap<(ByteString, Unmatched), Vec<Acl>>);
 

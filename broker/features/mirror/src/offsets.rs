@@ -258,16 +258,7 @@ impl Mirrors {
             if topics.is_empty() {
                 continue;
             }
-            let request = CommitRequest {
-                group: group.clone(),
-                member: ByteString::new(),
-                instance: None,
-                generation: -1,
-                retention_ms: None,
-                supports_group_not_found: true,
-                transaction: None,
-                topics,
-            };
+            let request = CommitRequest::without_member(group.clone(), topics);
             first_error(self.groups.commit(Holder::default(), request).await?)?;
         }
         Ok(())

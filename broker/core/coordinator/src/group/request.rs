@@ -166,6 +166,22 @@ pub struct CommitRequest {
     pub topics: Vec<TopicToCommit>,
 }
 
+impl CommitRequest {
+    /// Creates the commit of a client outside the group's membership.
+    pub fn without_member(group: ByteString, topics: Vec<TopicToCommit>) -> Self {
+        Self {
+            group,
+            member: ByteString::new(),
+            instance: None,
+            generation: -1,
+            retention_ms: None,
+            supports_group_not_found: true,
+            transaction: None,
+            topics,
+        }
+    }
+}
+
 /// One outcome per partition, by topic, in the order of the request.
 pub type TopicOutcomes = Vec<(ByteString, Vec<(i32, Option<GroupError>)>)>;
 

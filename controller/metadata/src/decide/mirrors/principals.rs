@@ -47,7 +47,7 @@ impl Principals {
         *self == Self::default()
     }
 
-    /// Returns whether an ACL makes somebody a member of a mapped role. The operator adds those here.
+    /// Returns whether an ACL is a membership of a mapped role. The operator adds those here.
     pub fn fills_role(&self, acl: &Acl) -> bool {
         acl.is_membership()
             && self.mapped.values().any(|role| role.strip_prefix(ROLE_PREFIX) == Some(&acl.resource_name))
