@@ -18,6 +18,7 @@ from crc32c import crc32c
 # API keys with their versions.
 PRODUCE, FETCH, METADATA, FIND_COORDINATOR = (0, 3), (1, 7), (3, 7), (10, 0)
 SASL_HANDSHAKE, INIT_PRODUCER_ID, SASL_AUTHENTICATE, CONSUMER_GROUP_HEARTBEAT = (17, 1), (22, 0), (36, 0), (68, 0)
+HEARTBEAT_WITH_PATTERN = (68, 1)
 NULL = NO_TAGS = b"\0"
 TIMEOUT_S = 30
 
@@ -123,15 +124,21 @@ async def connect(address: str, client_id: str, tls: ssl.SSLContext | None = Non
 class Member:
     """A member of a KIP-848 group, which accepts each assignment with its next heartbeat."""
 
-    def __init__(self, connection: Connection, group: str, topics: list[str]) -> None:
+    def __init__(self, connection: Connection, group: str, topics: list[str], pattern: str | None = None) -> None:
         self.connection, self.ids = connection, compact(group) + compact(secrets.token_hex(11))
         self.subscription = varint(len(topics) + 1) + b"".join(map(compact, topics))
+        self.unchanged = NULL
+        self.api = CONSUMER_GROUP_HEARTBEAT
+        if pattern:
+            self.subscription += compact(pattern)
+            self.unchanged += NULL
+            self.api = HEARTBEAT_WITH_PATTERN
         self.epoch, self.owned = 0, varint(1)
 
     async def heartbeat(self) -> None:
-        changes = pack(">i", 300_000) + self.subscription if self.epoch == 0 else pack(">i", -1) + NULL
+        changes = pack(">i", 300_000) + self.subscription if self.epoch == 0 else pack(">i", -1) + self.unchanged
         request = NO_TAGS + self.ids + pack(">i", self.epoch) + NULL * 2 + changes + NULL + self.owned + NO_TAGS
-        response = await self.connection.call(CONSUMER_GROUP_HEARTBEAT, request)
+        response = await self.connection.call(self.api, request)
         check_code(response, 5)
         after_member_id = response[8 + max(1, response[8]) :]
         self.epoch, _interval, has_assignment = unpack_from(">iib", after_member_id)
