@@ -14,13 +14,13 @@ mod empty_batches;
 mod follower;
 mod load;
 mod memory;
+mod quota;
 mod rack;
 mod read;
 mod response;
 
 use std::time::Duration;
 
-use goatq_auth::quotas::QuotaType;
 use goatq_cluster::replica::in_sync::LAG_CHECKS;
 use goatq_metadata::image::AclOperation;
 use goatq_net::{Outcome, Reply};
@@ -29,8 +29,8 @@ use goatq_partition::fetch::session::{
     FINAL_EPOCH, Kind, NO_SESSION, Owner, PartitionKey, Position, SessionError, SessionPartition, SessionRequest,
     TopicKey,
 };
+use goatq_protocol::ErrorCode;
 use goatq_protocol::message::fetch::{FetchRequest, FetchResponse};
-use goatq_protocol::{ApiKey, ErrorCode};
 use goatq_rpc::fetch_ahead::SyncingPartition;
 use goatq_runtime::budget::Charge;
 use goatq_runtime::telemetry::metrics::requests::Fetcher;
@@ -66,7 +66,7 @@ pub(super) async fn serve(cx: &RequestContext, request: FetchRequest, syncing: &
         REPLICA_STATE_VERSION.. => (request.replica_state.replica_id, request.replica_state.replica_epoch),
         _ => (request.replica_id, -1),
     };
-    let quota_bytes = || if replica_id < 0 { cx.fetch_quota_bytes() } else { i32::MAX };
+    let quota_bytes = if replica_id < 0 { cx.fetch_quota_bytes() } else { i32::MAX };
     let is_follower = replica_id >= 0 && cx.may_on_cluster(AclOperation::ClusterAction);
     if is_follower && cx.node.image().brokers.get(replica_id).is_some() {
         cx.node.lost_brokers.record_fetch(replica_id);
@@ -80,7 +80,7 @@ pub(super) async fn serve(cx: &RequestContext, request: FetchRequest, syncing: &
     if wait_lease.is_none() {
         tokio::time::sleep(std::mem::take(&mut max_wait).min(POLL_DELAY)).await;
     }
-    let request = FetchRequest { max_bytes: request.max_bytes.min(quota_bytes()).min(memory.max_bytes()), ..request };
+    let request = FetchRequest { max_bytes: request.max_bytes.min(quota_bytes).min(memory.max_bytes()), ..request };
     let max_bytes = usize::try_from(request.max_bytes).unwrap_or(0).min(cx.node.fetch.max_bytes);
     let params = FetchParams {
         min_bytes: usize::try_from(request.min_bytes).unwrap_or(0).min(max_bytes),
@@ -106,7 +106,7 @@ pub(super) async fn serve(cx: &RequestContext, request: FetchRequest, syncing: &
         };
     let kind = session.kind;
     let mut operation = FetchOperation::new(cx, &memory, params, rack, report, session);
-    let (results, charge) = collect(&mut operation, quota_bytes).await;
+    let Collected { results, charge, has_backlog } = collect(&mut operation).await;
     let watch = operation.watch;
     let owner = if matches!(kind, Kind::New { .. }) { memory.session_owner() } else { Owner::default() };
     let finished =
@@ -118,7 +118,7 @@ pub(super) async fn serve(cx: &RequestContext, request: FetchRequest, syncing: &
             let bytes = results.iter().map(|(_, result)| result.records.len()).sum();
             let (reader, throttle_time_ms) = match params.follower {
                 Some(_) => (Fetcher::Follower, 0),
-                None => (Fetcher::Consumer, cx.record_quota_usage(ApiKey::Fetch, QuotaType::Consumed, || bytes)),
+                None => (Fetcher::Consumer, cx.record_fetch(bytes, has_backlog)),
             };
             cx.count_fetched(reader, reader_rack, bytes);
             let (response, files) = response::response(cx, results, &finished);
@@ -133,23 +133,25 @@ pub(super) async fn serve(cx: &RequestContext, request: FetchRequest, syncing: &
     }
 }
 
+struct Collected {
+    results: Vec<(SessionPartition, PartitionResult)>,
+    charge: Option<Charge>,
+    /// Whether a consumer under a quota leaves records behind.
+    has_backlog: bool,
+}
+
 /// Waits for records and loads them.
-async fn collect(
-    operation: &mut FetchOperation<'_>,
-    quota_bytes: impl Fn() -> i32,
-) -> (Vec<(SessionPartition, PartitionResult)>, Option<Charge>) {
+async fn collect(operation: &mut FetchOperation<'_>) -> Collected {
     loop {
         operation.wait_for_min_bytes().await;
         operation.delay_return_to_leader().await;
         operation.refresh_high_watermarks();
-        // Other connections may have used up the quota during the wait.
-        if quota_bytes() == 0 {
-            operation.withhold_records();
-        }
+        let hold = operation.hold_quota();
         let (results, charge) = operation.load().await;
         if !operation.continue_after_empty_batches(&results) {
-            return (results, charge);
+            return Collected { results, charge, has_backlog: hold.is_some_and(|hold| hold.has_backlog) };
         }
+        drop(hold);
         tokio::task::yield_now().await;
     }
 }

@@ -153,18 +153,15 @@ impl ClientQuotas {
 
     /// Records traffic of a client, given as principal and client id. Returns its throttle time.
     pub fn record(&self, quota_type: QuotaType, client: (&str, &str), amount: u64, now: Duration) -> Duration {
+        if quota_type == QuotaType::Consumed {
+            return self.record_fetch(client, amount, false, now);
+        }
         let Some(quota) = self.limits.read().client_quota(quota_type, client) else { return Duration::ZERO };
         // As in Kafka, one slow request or a pause of the process throttles for at most a window.
         let longest = if quota_type == QuotaType::RequestTime { self.config.window } else { Duration::MAX };
-        let is_fetch = quota_type == QuotaType::Consumed;
-        let fetch_delay = is_fetch.then(|| self.charge_fetch(quota.clone(), amount, now));
         self.with_meter(quota, now, |meter| {
             meter.traffic.record(amount, now);
-            let delay = fetch_delay.unwrap_or_else(|| meter.traffic.throttle_time(now).min(longest));
-            if !delay.is_zero() {
-                meter.record_delay(delay, now);
-            }
-            delay
+            meter.record_delay(meter.traffic.throttle_time(now).min(longest), now)
         })
     }
 

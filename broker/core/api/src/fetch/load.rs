@@ -117,13 +117,6 @@ impl Source {
 }
 
 impl FetchOperation<'_> {
-    /// Leaves all records out of the response. Offsets and errors remain.
-    pub(super) fn withhold_records(&mut self) {
-        for read in self.targets.iter_mut().flat_map(|target| &mut target.read) {
-            read.slice = None;
-        }
-    }
-
     /// Locates the records and loads those that cannot be sent in place. Also returns their charge against the response
     /// memory budget.
     pub(super) async fn load(&mut self) -> (Vec<(SessionPartition, PartitionResult)>, Option<Charge>) {

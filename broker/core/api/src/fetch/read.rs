@@ -416,8 +416,13 @@ impl Target {
     /// it counts toward `min_bytes`: whole batches seldom fill a limit exactly, and waiting would add nothing.
     fn unfillable_bytes(&self, bounds: Option<ReadBounds>, isolation: Isolation) -> usize {
         let (Some(bounds), Ok(read)) = (bounds, &self.read) else { return 0 };
-        let is_partial = read.slice.as_ref().map_or_else(|| !self.is_empty(isolation), LogSlice::is_partial);
-        if is_partial { bounds.max_bytes.saturating_sub(read.max_len()) } else { 0 }
+        if self.leaves_records(isolation) { bounds.max_bytes.saturating_sub(read.max_len()) } else { 0 }
+    }
+
+    /// Returns whether more records are readable than the last read has found room for.
+    pub(super) fn leaves_records(&self, isolation: Isolation) -> bool {
+        let Ok(read) = &self.read else { return false };
+        read.slice.as_ref().map_or_else(|| !self.is_empty(isolation), LogSlice::is_partial)
     }
 
     /// Returns the readable end offset as of the last read.

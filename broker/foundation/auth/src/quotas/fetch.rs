@@ -1,30 +1,76 @@
 //! The rule of `consumer_byte_rate`, under which a consumer with a backlog does not delay those that share its quota.
 //!
 //! The quota is a token bucket that holds all windows. An average over the windows would leave nothing until a burst
-//! has expired. After a response, its connection waits until the bucket could pay for it again, or for one window. So
-//! the bucket refills while the reader of a backlog waits, and small responses pass meanwhile.
+//! has expired.
+//!
+//! - The last quarter of the bucket is a reserve. A fetch that leaves records behind, and so reads a backlog, gets none
+//!   while no more is left.
+//! - A response takes the tokens above the reserve, or an eighth of the reserve, or one batch.
+//! - After a response, its connection waits until the bucket could pay for it again, or for one window.
+//!   So other readers of a backlog can go first.
 
 use std::time::Duration;
 
 use super::bucket::TokenBucket;
 use super::{ClientQuotas, Quota, QuotaType};
 
+/// The bucket's size divided by that of its reserve.
+const RESERVE_DIVISOR: u32 = 4;
+/// How many responses share the reserve, at least.
+const RESERVE_RESPONSES: u32 = 8;
+
+/// Returns the time whose tokens a fetch may use, of the `burst` that the bucket holds.
+fn usable(burst: Duration, has_backlog: bool) -> Duration {
+    if has_backlog { burst - burst / RESERVE_DIVISOR } else { burst }
+}
+
 impl ClientQuotas {
     /// Returns the bytes that a client can fetch now. It is 0 only while the client has overdrawn its quota.
     pub fn fetch_allowance(&self, client: (&str, &str), now: Duration) -> u64 {
         let Some(quota) = self.limits.read().client_quota(QuotaType::Consumed, client) else { return u64::MAX };
+        let rate = quota.limit;
         self.with_fetch_bucket(quota, now, |bucket, burst| {
-            if bucket.throttle_time(burst).is_zero() { bucket.tokens(burst).max(1) } else { 0 }
+            if !bucket.throttle_time(burst).is_zero() {
+                return 0;
+            }
+            let of_reserve = (rate * (burst / RESERVE_DIVISOR / RESERVE_RESPONSES).as_secs_f64()) as u64;
+            bucket.tokens(usable(burst, true)).max(of_reserve.min(bucket.tokens(burst))).max(1)
         })
     }
 
-    /// Charges a response, and returns the throttle time of its connection.
-    pub(super) fn charge_fetch(&self, quota: Quota, bytes: u64, now: Duration) -> Duration {
+    /// Takes the tokens for records that are about to be read, so that other connections cannot use them meanwhile.
+    /// Returns false if the response must do without records.
+    pub fn hold_fetch(&self, client: (&str, &str), bytes: u64, has_backlog: bool, now: Duration) -> bool {
+        let Some(quota) = self.limits.read().client_quota(QuotaType::Consumed, client) else { return true };
+        let rate = quota.limit;
+        self.with_fetch_bucket(quota, now, |bucket, burst| {
+            let has_room = bucket.throttle_time(usable(burst, has_backlog)).is_zero();
+            if has_room {
+                bucket.take(bytes as f64, rate, now);
+            }
+            has_room
+        })
+    }
+
+    /// Gives back the tokens of [`Self::hold_fetch`], before the response is recorded with its real size.
+    pub fn release_fetch(&self, client: (&str, &str), bytes: u64, now: Duration) {
+        let Some(quota) = self.limits.read().client_quota(QuotaType::Consumed, client) else { return };
+        let rate = quota.limit;
+        self.with_fetch_bucket(quota, now, |bucket, _| bucket.take(-(bytes as f64), rate, now));
+    }
+
+    /// Records a response, and returns the throttle time of its connection.
+    pub fn record_fetch(&self, client: (&str, &str), bytes: u64, has_backlog: bool, now: Duration) -> Duration {
+        let Some(quota) = self.limits.read().client_quota(QuotaType::Consumed, client) else { return Duration::ZERO };
         let rate = quota.limit;
         let price = Duration::try_from_secs_f64(bytes as f64 / rate).unwrap_or(Duration::MAX);
-        self.with_fetch_bucket(quota, now, |bucket, burst| {
+        let delay = self.with_fetch_bucket(quota.clone(), now, |bucket, burst| {
             bucket.take(bytes as f64, rate, now);
-            bucket.throttle_time(burst.saturating_sub(price.min(self.config.window)))
+            bucket.throttle_time(usable(burst, has_backlog).saturating_sub(price.min(self.config.window)))
+        });
+        self.with_meter(quota, now, |meter| {
+            meter.traffic.record(bytes, now);
+            meter.record_delay(delay, now)
         })
     }
 
@@ -46,6 +92,10 @@ impl ClientQuotas {
 
 #[cfg(test)]
 mod tests {
+    use rand::SeedableRng;
+    use rand::rngs::StdRng;
+    use rand::seq::SliceRandom;
+
     use super::super::tests::quotas_of;
     use super::*;
 
@@ -67,42 +117,58 @@ mod tests {
             if now < self.next_fetch || log_bytes == self.fetched {
                 return;
             }
-            let bytes = match quotas.fetch_allowance(CLIENT, now).min(self.max_bytes) {
-                0 => 0,
-                limit => ((limit / self.batch).max(1) * self.batch).min(log_bytes - self.fetched),
-            };
+            let limit = quotas.fetch_allowance(CLIENT, now).min(self.max_bytes);
+            let planned = ((limit / self.batch).max(1) * self.batch).min(log_bytes - self.fetched);
+            let has_backlog = self.fetched + planned < log_bytes;
+            let bytes = if quotas.hold_fetch(CLIENT, planned, has_backlog, now) { planned } else { 0 };
+            quotas.release_fetch(CLIENT, bytes, now);
             self.fetched += bytes;
-            self.next_fetch = now + quotas.record(QuotaType::Consumed, CLIENT, bytes, now) + ROUND_TRIP;
+            self.next_fetch = now + quotas.record_fetch(CLIENT, bytes, has_backlog, now) + ROUND_TRIP;
         }
     }
 
-    /// Runs the reader of a backlog for a minute, beside one that gets a batch every 100 ms. Returns the bytes
-    /// per second of both after the burst, and the most batches that have waited for the second.
-    fn share(batch: u64, max_bytes: u64, live_batch: u64) -> (u64, u64) {
+    /// Runs readers of a backlog for five minutes, beside one that gets a batch every 100 ms. Returns the bytes
+    /// per second of all after the burst, the most batches that have waited for the last, and the least that one of the
+    /// others has got.
+    fn share(readers: usize, batch: u64, max_bytes: u64, live_batch: u64) -> (u64, u64, u64) {
         let quotas = quotas_of(QuotaType::Consumed, &[("client-id", RATE)]);
-        let mut lagging = Consumer { batch, max_bytes, ..Consumer::default() };
+        let mut lagging = Vec::from_iter((0..readers).map(|_| Consumer { batch, max_bytes, ..Consumer::default() }));
         let mut live = Consumer { batch: live_batch, max_bytes, ..Consumer::default() };
         let mut waiting = 0;
-        for ms in 0..60_000 {
+        let mut rng = StdRng::seed_from_u64(1);
+        for ms in (0..300_000).step_by(5) {
             let now = Duration::from_millis(ms);
             let written = ms / 100 * live_batch;
-            lagging.poll(&quotas, u64::MAX, now);
+            // Requests that are due together arrive in any order.
+            lagging.shuffle(&mut rng);
+            lagging.iter_mut().for_each(|consumer| consumer.poll(&quotas, u64::MAX, now));
             live.poll(&quotas, written, now);
             waiting = waiting.max((written - live.fetched) / live_batch);
         }
-        ((lagging.fetched + live.fetched - 11 * RATE) / 60, waiting)
+        let fetched = || lagging.iter().map(|consumer| consumer.fetched);
+        ((fetched().sum::<u64>() + live.fetched - 11 * RATE) / 300, waiting, fetched().min().unwrap())
     }
 
     #[test]
-    fn a_backlog_gets_the_quota_and_does_not_delay_a_live_consumer() {
+    fn backlogs_get_the_quota_and_do_not_delay_a_live_consumer() {
         for (batch, max_bytes) in [(100, 50 * RATE), (16_000, RATE), (16_000, 50 * RATE), (RATE, RATE)] {
-            for live_batch in [100, 30_000] {
-                let (rate, waiting) = share(batch, max_bytes, live_batch);
-                let case = format!("batches of {batch} and {live_batch}, fetches of {max_bytes}");
+            for (readers, live_batch) in [(1, 100), (1, 30_000), (24, 100), (24, 30_000)] {
+                let (rate, waiting, least) = share(readers, batch, max_bytes, live_batch);
+                let case = format!("{readers} readers, batches of {batch} and {live_batch}, fetches of {max_bytes}");
                 assert!(rate.abs_diff(RATE) < RATE / 25, "{rate} bytes a second with {case}");
                 assert!(waiting <= 5, "{waiting} batches wait with {case}");
+                assert!(least >= RATE, "a reader gets {least} bytes with {case}");
             }
         }
+    }
+
+    #[test]
+    fn fetches_that_wait_for_the_disk_share_one_burst() {
+        let quotas = quotas_of(QuotaType::Consumed, &[("client-id", RATE)]);
+        let held = (0..24).filter(|_| quotas.hold_fetch(CLIENT, 4 * RATE, true, Duration::ZERO)).count();
+        assert_eq!(held, 3);
+        quotas.release_fetch(CLIENT, 12 * RATE, Duration::ZERO);
+        assert_eq!(quotas.fetch_allowance(CLIENT, Duration::ZERO), 11 * RATE * 3 / 4);
     }
 
     #[test]
@@ -117,7 +183,7 @@ mod tests {
         let quotas = quotas_of(QuotaType::Consumed, &[("client-id", 1_000)]);
         assert_eq!(quotas.record(QuotaType::Consumed, CLIENT, 1_000_000, Duration::ZERO), Duration::from_secs(990));
         let allowance = |seconds| quotas.fetch_allowance(CLIENT, Duration::from_secs(seconds));
-        assert_eq!([0, 988, 990].map(allowance), [0, 0, 1_000]);
+        assert_eq!([0, 988, 990].map(allowance), [0, 0, 343]);
     }
 
     #[test]

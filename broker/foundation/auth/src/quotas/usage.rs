@@ -33,11 +33,16 @@ impl Meter {
         Self { traffic: Throttle::new(config), used_at: Duration::ZERO, delays: None }
     }
 
-    pub(super) fn record_delay(&mut self, delay: Duration, now: Duration) {
+    /// Counts a delay unless it is zero, and returns it.
+    pub(super) fn record_delay(&mut self, delay: Duration, now: Duration) -> Duration {
+        if delay.is_zero() {
+            return delay;
+        }
         let new = || Box::new(Delays { millis: Throttle::new(DELAY_WINDOWS), count: Throttle::new(DELAY_WINDOWS) });
         let delays = self.delays.get_or_insert_with(new);
         delays.millis.record(u64::try_from(delay.as_millis()).unwrap_or(u64::MAX), now);
         delays.count.record(1, now);
+        delay
     }
 
     fn mean_delay_ms(&self, now: Duration) -> f64 {

@@ -70,9 +70,9 @@ fn a_fetch_returns_what_is_left_of_the_quota_even_on_a_new_connection() {
         let records = response.responses.iter().flat_map(|topic| &topic.partitions[0].records);
         (records.map(|records| records.len() / VALUE_BYTES).sum::<usize>(), response.throttle_time_ms > 0)
     };
-    assert_eq!(fetch(), (3, false));
+    assert_eq!(fetch(), (2, false), "the third batch would reach into the reserve");
     assert_eq!(fetch(), (1, true), "a batch larger than the remainder does not block the consumer");
-    assert_eq!(fetch(), (0, true));
+    assert_eq!(fetch(), (0, true), "a backlog leaves the reserve");
     set_quota(&node, "consumer_byte_rate", 1e9);
     assert_eq!(fetch(), (10, false), "the session returns the withheld records");
 }
