@@ -8,6 +8,7 @@
 //! - [`scheduler`] and [`queue`]: what takes the place of `partition` and `loaded` for a group or topic with queue
 //!   settings. [`load`] chooses between the two.
 //! - [`setup`], `retention` and `snapshots`: what starts a queue, keeps its jobs, and copies its state.
+//! - `survey` and `changes`: what keeps queues loaded, and tells them of changes to the metadata.
 //! - `start_offsets`: how a plain share group follows a mirror's source.
 //!
 //! The other parts of queues:
@@ -20,6 +21,7 @@
 //! | Requests | `share_fetch`, `share_acknowledge` and `queue_*` in `goatq-api`; `goatq-sqs` |
 //! | Commands | `queue` in `goatq-cli`; `queue_setup`, `worker` and `redrive` in `goatq-admin` |
 
+mod changes;
 pub mod dead_letters;
 mod load;
 pub mod loaded;

@@ -94,6 +94,8 @@ impl Shares {
             }
             let (listed, true) = self.coordinator.list_hosted().await else { continue };
             let readers = Readers::new(&image, &listed);
+            // A hold that no job causes any more needs no rewrite.
+            readers.publish(&held);
             for (partition, _) in held {
                 let Some(keepers) = readers.keepers(&partition).filter(|it| !it.is_pending) else { continue };
                 let ledgers = match self.ledgers(&keepers).await {

@@ -35,20 +35,27 @@ pub struct QueueSetup {
 }
 
 impl Shares {
-    /// Starts what is missing of the queues that this broker coordinates. Returns what an operator has to mend.
-    pub(crate) async fn set_up_queues(&self, image: &MetadataImage) -> Vec<String> {
-        let setup = &self.setup;
-        let mut problems = Vec::new();
-        if registry::all(image).next().is_some() {
-            for topic in [InternalTopic::ConsumerOffsets, InternalTopic::ShareGroupState] {
-                // The next round tries again, and `auto_create` logs the failure.
-                if image.topics.by_name(topic.name()).is_none() && setup.auto_create.internal(topic).await.is_err() {
-                    return problems;
-                }
+    /// Returns whether the coordinators' topics exist now. `auto_create` logs a failure.
+    pub(crate) async fn create_internal_topics(&self, image: &MetadataImage) -> bool {
+        for topic in [InternalTopic::ConsumerOffsets, InternalTopic::ShareGroupState] {
+            if image.topics.by_name(topic.name()).is_none() && self.setup.auto_create.internal(topic).await.is_err() {
+                return false;
             }
         }
-        let is_local = |group: &str| setup.groups.placement().is_local(setup.groups.partition_of(group));
-        let local: Vec<_> = registry::all(image).filter(|(group, _)| is_local(group)).collect();
+        true
+    }
+
+    pub(crate) fn coordinates(&self, group: &str) -> bool {
+        self.setup.groups.placement().is_local(self.setup.groups.partition_of(group))
+    }
+
+    /// Starts what is missing of the queues that this broker coordinates. Returns what an operator has to mend.
+    pub(crate) async fn set_up_queues(&self, image: &MetadataImage) -> Vec<String> {
+        let mut problems = Vec::new();
+        if registry::all(image).next().is_some() && !self.create_internal_topics(image).await {
+            return problems;
+        }
+        let local: Vec<_> = registry::all(image).filter(|(group, _)| self.coordinates(group)).collect();
         let now = self.clock.monotonic();
         let missed_before = std::mem::take(&mut *self.missing_topics.lock());
         let mut missing = BTreeMap::new();

@@ -4,14 +4,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytestring::ByteString;
 use futures_util::StreamExt;
-use futures_util::future::join;
-use goatq_config::queue::{GroupQueue, has_queues, registry};
+use goatq_config::queue::{GroupQueue, has_queues};
 use goatq_coordinator::share::state::ShareKey;
 use goatq_metadata::image::MetadataImage;
 use goatq_partition::fetch::planner::Isolation;
 use goatq_partition::{Partition, PartitionRegistry};
-use goatq_protocol::Uuid;
 use goatq_protocol::record::BatchHeader;
 use goatq_rpc::describe_queues::QueuePartition;
 use goatq_rpc::list_share_partitions::ListedSharePartition;
@@ -19,6 +18,7 @@ use goatq_runtime::backoff::ExponentialBackoff;
 use goatq_runtime::telemetry::health::{Health, Problem};
 use tokio::time::{sleep, timeout};
 
+use super::changes::{Changes, Recent};
 use super::retention::{Readers, queue_replicas};
 use super::stats::QueueStats;
 use super::{Loaded, Shares};
@@ -34,27 +34,72 @@ const MAX_PROBLEMS: usize = 20;
 impl Shares {
     /// Keeps this node's queues started and loaded, so that they expire records, write dead letters and have metrics.
     pub async fn keep_queues_loaded(self: Arc<Self>, partitions: Arc<PartitionRegistry>, health: Arc<Health>) {
-        let rounds = async {
-            let mut images = self.images.clone();
-            let mut seen = Layout::new();
-            let mut backoff = ExponentialBackoff::new(FIRST_INTERVAL, LOAD_INTERVAL);
+        let surveys = async {
             loop {
-                let changed = images.wait_for(|image| layout(image) != seen);
-                let has_changed = timeout(backoff.next_delay(), changed).await.is_ok();
-                if has_changed {
-                    backoff.reset();
-                    sleep(backoff.next_delay()).await;
-                }
-                let image = images.borrow_and_update().clone();
-                seen = layout(&image);
+                let image = self.images.borrow().clone();
                 let problems = match has_queues(&image) && self.config.current().quorum.is_broker {
                     true => Box::pin(self.survey(&image, &partitions)).await,
                     false => Vec::new(),
                 };
                 health.set_problems("queues", problems);
+                sleep(LOAD_INTERVAL).await;
             }
         };
-        self.cancel.run_until_cancelled(join(rounds, Box::pin(self.reclaim_periodically(&partitions)))).await;
+        let starts = Box::pin(self.start_changed_queues(&partitions));
+        let reclaims = Box::pin(self.reclaim_periodically(&partitions));
+        self.cancel
+            .run_until_cancelled(async { tokio::join!(biased; self.wake_changed_queues(), starts, surveys, reclaims) })
+            .await;
+    }
+
+    /// Starts and loads a registered queue soon after it, its partitions or its leaders have changed. Other nodes take
+    /// part in that, so it repeats both until the next survey has seen the queue.
+    async fn start_changed_queues(self: &Arc<Self>, partitions: &PartitionRegistry) {
+        let mut images = self.images.clone();
+        let mut seen = Arc::default();
+        let mut recent = Recent::default();
+        let mut backoff = ExponentialBackoff::new(FIRST_INTERVAL, LOAD_INTERVAL);
+        while self.config.current().quorum.is_broker {
+            let changed = images.wait_for(|image| {
+                let old: Arc<MetadataImage> = std::mem::replace(&mut seen, image.clone());
+                !Arc::ptr_eq(&old, image) && recent.add(&Changes::between(&old, image), self.clock.monotonic())
+            });
+            let has_changed = timeout(backoff.next_delay(), changed).await.is_ok();
+            if has_changed {
+                backoff.reset();
+                sleep(backoff.next_delay()).await;
+            }
+            let image = self.images.borrow().clone();
+            if recent.iter().next().is_some() && self.create_internal_topics(&image).await {
+                for (group, topic) in recent.iter() {
+                    self.start_and_load(&image, partitions, group, topic).await;
+                }
+            }
+            recent.forget_before(self.clock.monotonic().saturating_sub(LOAD_INTERVAL));
+        }
+    }
+
+    /// Does this node's part for one registered queue. The survey reports what fails.
+    async fn start_and_load(
+        self: &Arc<Self>,
+        image: &MetadataImage,
+        partitions: &PartitionRegistry,
+        group: &str,
+        topic: &str,
+    ) {
+        let Some(topic) = image.topics.by_name(topic) else { return };
+        let group = &ByteString::from(group);
+        if self.coordinates(group) && self.start_queue(group, topic).await.is_err() {
+            return;
+        }
+        futures_util::stream::iter(0..topic.partition_count())
+            .for_each_concurrent(CONCURRENT_LOADS, |index| async move {
+                if let Some(partition) = partitions.get_by_id(topic.id, index).filter(|it| it.is_leader()) {
+                    let key = ShareKey { group: group.clone(), topic: topic.id, partition: index };
+                    self.load_if_queue(key, &partition, false).await;
+                }
+            })
+            .await;
     }
 
     /// Starts and loads queues, and tells retention what they need. Returns their problems.
@@ -140,21 +185,24 @@ impl Shares {
             led.extend(partition.map(|partition| (listed, partition)));
         }
         futures_util::stream::iter(0..led.len())
-            .for_each_concurrent(CONCURRENT_LOADS, |at| self.load_if_queue(&led[at]))
+            .for_each_concurrent(CONCURRENT_LOADS, |at| {
+                let (listed, partition) = &led[at];
+                self.load_if_queue(key_of(listed), partition, has_started(listed))
+            })
             .await;
         led
     }
 
     /// The queues of a standby do not run by themselves, because they follow its source.
-    async fn load_if_queue(self: &Arc<Self>, (listed, partition): &(ListedSharePartition, Arc<Partition>)) {
-        let is_registered = || GroupQueue::of(&self.images.borrow(), &listed.group).reads(partition.topic());
-        if (has_started(listed) || is_registered())
+    async fn load_if_queue(self: &Arc<Self>, key: ShareKey, partition: &Arc<Partition>, has_started: bool) {
+        let group = key.group.clone();
+        let is_registered = || GroupQueue::of(&self.images.borrow(), &group).reads(partition.topic());
+        if (has_started || is_registered())
             && !partition.is_mirrored()
-            && self.has_queue_settings(&listed.group, partition)
-            && let Err(error) =
-                self.get_or_load(key_of(listed), partition, &self.queue_rules(&listed.group, partition).share).await
+            && self.has_queue_settings(&group, partition)
+            && let Err(error) = self.get_or_load(key, partition, &self.queue_rules(&group, partition).share).await
         {
-            tracing::debug!(group = ?listed.group, ?partition, %error, "failed to load a queue; retrying");
+            tracing::debug!(?group, ?partition, %error, "failed to load a queue; retrying");
         }
     }
 
@@ -182,18 +230,6 @@ impl Shares {
             paused: settings.is_paused,
         }
     }
-}
-
-/// For each registered queue and topic: the topic's id, whether it is read-only, and its leaders.
-type Layout = Vec<(String, Option<(Uuid, bool, Vec<i32>)>)>;
-
-fn layout(image: &MetadataImage) -> Layout {
-    let describe = |name| {
-        let topic = image.topics.by_name(name)?;
-        let leaders = topic.partitions.iter().map(|partition| partition.leader).collect();
-        Some((topic.id, image.topics.mirrors().is_read_only(topic.id), leaders))
-    };
-    registry::all(image).map(|(group, topic)| (group.to_owned(), describe(topic))).collect()
 }
 
 /// Whether a user with Read on the topic has fetched from the partition or set its offset. A subscription needs only

@@ -38,6 +38,11 @@ impl Queue {
         if is_short { records.min(SHORT_LOOKAHEAD) } else { records }
     }
 
+    /// Call it when the queue's settings or its partition's state have changed.
+    pub(crate) fn on_metadata_change(&self) {
+        self.wake_intake.notify_one();
+    }
+
     /// Runs until the leadership ends, or until the queue is drained and has no queue settings left.
     pub(super) async fn take_in(&self) {
         let mut intake = Intake::default();
@@ -95,7 +100,6 @@ impl Queue {
                 biased;
                 () = self.wake_intake.notified() => {}
                 () = signal.woken() => {}
-                Ok(()) = images.changed() => images.mark_changed(),
                 () = tokio::time::sleep(sleep) => {}
             }
         }
