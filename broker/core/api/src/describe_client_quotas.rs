@@ -2,7 +2,7 @@
 
 use bytestring::ByteString;
 use goatq_auth::quotas::entity::{CLIENT_ID, Entity, EntityName, IP, USER};
-use goatq_metadata::image::AclOperation;
+use goatq_metadata::image::{AclOperation, ConfigKind};
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::describe_client_quotas::{
     DescribeClientQuotasRequest, DescribeClientQuotasResponse, DescribedQuota, QuotaEntity, QuotaFilter, QuotaValue,
@@ -36,7 +36,10 @@ pub(crate) async fn handle(cx: &RequestContext, request: DescribeClientQuotasReq
         };
         criteria.iter().all(has) && (!request.strict || entity.parts().count() == criteria.len())
     };
-    let quotas = image.configs.iter().filter_map(|(resource, values)| Some((Entity::from_resource(resource)?, values)));
+    let quotas = image
+        .configs
+        .of_kind(ConfigKind::ClientQuota)
+        .filter_map(|(resource, values)| Some((Entity::from_resource(resource)?, values)));
     let entries = quotas.filter(|(entity, _)| passes(entity)).map(|(entity, values)| DescribedQuota {
         entity: entity.parts().map(|(part, component)| encode_entity(part, component)).collect(),
         values: values

@@ -36,6 +36,14 @@ impl PartitionFilter {
         Self(topics.map(|topics| topics.into_iter().flat_map(partitions).collect()))
     }
 
+    /// Returns a directory's logs of these partitions.
+    fn logs(&self, dir: &LogDir) -> Vec<Arc<Log>> {
+        match &self.0 {
+            Some(requested) => requested.iter().filter_map(|(topic, index)| dir.log(topic, *index)).collect(),
+            None => dir.logs(),
+        }
+    }
+
     fn contains(&self, topic: &ByteString, index: i32) -> bool {
         self.0.as_ref().is_none_or(|requested| requested.contains(&(topic.clone(), index)))
     }
@@ -60,19 +68,17 @@ fn topics(cx: &DescribeContext, dir_index: usize, dir: &LogDir) -> Vec<DescribeL
         };
         topics.entry(topic).or_default().push(partition);
     };
-    for log in dir.logs() {
+    for log in cx.requested.logs(dir) {
         if dir.health().stall().is_stalled() && log.is_locked_for(std::time::Duration::ZERO) {
             continue;
         }
         let Some((topic, index)) = parse_partition_dir(log.name()) else { continue };
         let topic = ByteString::from(topic);
-        if cx.requested.contains(&topic, index) {
-            let end = cx.partitions.get(&topic, index).map_or(0, |partition| partition.high_watermark());
-            let assigned = cx.image.topics.by_name(&topic).and_then(|topic| topic.partition(index));
-            let durability = CommitPolicy::of(&cx.image, &topic).durability(assigned.map_or(1, |it| it.factor()));
-            let lag = current_lag(durability, end, log.log_end_offset(), log.durable_end());
-            add(topic, index, &log, lag, false);
-        }
+        let end = cx.partitions.get(&topic, index).map_or(0, |partition| partition.high_watermark());
+        let assigned = cx.image.topics.by_name(&topic).and_then(|topic| topic.partition(index));
+        let durability = CommitPolicy::of(&cx.image, &topic).durability(assigned.map_or(1, |it| it.factor()));
+        let lag = current_lag(durability, end, log.log_end_offset(), log.durable_end());
+        add(topic, index, &log, lag, false);
     }
     for ((topic, index), copy) in cx.directories.future_logs().into_iter().filter(|(_, copy)| copy.to == dir_index) {
         if cx.requested.contains(&topic, index) {

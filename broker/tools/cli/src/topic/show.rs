@@ -4,6 +4,7 @@ use std::fmt::Display;
 use std::process::ExitCode;
 
 use clap::Args;
+use futures_util::{StreamExt, stream};
 use goatq_admin::Admin;
 use goatq_admin::topics::{TopicDetail, TopicSummary};
 use serde::Serialize;
@@ -12,6 +13,9 @@ use crate::connect::ClientArgs;
 use crate::exit;
 use crate::names::Names;
 use crate::table::{self, Table, list, optional, size};
+
+/// How many topics are described at once.
+const PARALLEL_TOPICS: usize = 32;
 
 #[derive(Debug, Args)]
 pub struct List {
@@ -77,8 +81,11 @@ impl Describe {
         names.check_matches(topics.iter().map(|topic| &topic.name), true)?;
         let mut details = Vec::new();
         let mut status = ExitCode::SUCCESS;
-        for topic in &topics {
-            match admin.describe_topic(&topic.name).await {
+        let admin = admin.pipelined();
+        let mut described =
+            stream::iter(&topics).map(|topic| admin.describe_topic(&topic.name)).buffered(PARALLEL_TOPICS);
+        while let Some(result) = described.next().await {
+            match result {
                 Ok(detail) => details.push(detail),
                 // Each further topic would wait as long.
                 Err(error) if error.is_transient() => return Err(error.into()),
