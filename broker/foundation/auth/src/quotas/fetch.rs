@@ -163,6 +163,23 @@ mod tests {
     }
 
     #[test]
+    fn a_share_consumer_and_a_consumer_with_backlogs_both_advance() {
+        let quotas = quotas_of(QuotaType::Consumed, &[("client-id", RATE)]);
+        let mut consumer = Consumer { batch: 16_000, max_bytes: RATE, ..Consumer::default() };
+        let mut shared = 0;
+        let mut next_share_fetch = Duration::ZERO;
+        for now in (0..100_000).map(Duration::from_millis) {
+            if now >= next_share_fetch {
+                let bytes = quotas.fetch_allowance(CLIENT, now).min(RATE);
+                shared += bytes;
+                next_share_fetch = now + quotas.record(QuotaType::Consumed, CLIENT, bytes, now) + ROUND_TRIP;
+            }
+            consumer.poll(&quotas, u64::MAX, now);
+        }
+        assert!(shared.min(consumer.fetched) > 25 * RATE, "{shared} and {}", consumer.fetched);
+    }
+
+    #[test]
     fn fetches_that_wait_for_the_disk_share_one_burst() {
         let quotas = quotas_of(QuotaType::Consumed, &[("client-id", RATE)]);
         let held = (0..24).filter(|_| quotas.hold_fetch(CLIENT, 4 * RATE, true, Duration::ZERO)).count();
@@ -174,14 +191,14 @@ mod tests {
     #[test]
     fn an_idle_client_starts_with_a_burst() {
         let quotas = quotas_of(QuotaType::Consumed, &[("client-id", RATE)]);
-        let record = |bytes| quotas.record(QuotaType::Consumed, CLIENT, bytes, Duration::ZERO).as_millis();
+        let record = |bytes| quotas.record_fetch(CLIENT, bytes, false, Duration::ZERO).as_millis();
         assert_eq!([10 * RATE, 600_000, 100, 0].map(record), [0, 200, 0, 0]);
     }
 
     #[test]
     fn a_huge_batch_is_paid_for_in_full() {
         let quotas = quotas_of(QuotaType::Consumed, &[("client-id", 1_000)]);
-        assert_eq!(quotas.record(QuotaType::Consumed, CLIENT, 1_000_000, Duration::ZERO), Duration::from_secs(990));
+        assert_eq!(quotas.record_fetch(CLIENT, 1_000_000, false, Duration::ZERO), Duration::from_secs(990));
         let allowance = |seconds| quotas.fetch_allowance(CLIENT, Duration::from_secs(seconds));
         assert_eq!([0, 988, 990].map(allowance), [0, 0, 343]);
     }
