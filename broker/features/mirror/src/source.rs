@@ -43,7 +43,8 @@ const CONNECTIONS: usize = 4;
 const MIN_METADATA_VERSION: i16 = 7;
 const LIST_OFFSETS_VERSION: i16 = 7;
 const GOATQ_HINT: &str = "--copy needs a goatQ source of release 0.3 or later, and a reversal a later one";
-const SECURITY_HINT: &str = "check the address, and security.protocol in --source-config";
+const SECURITY_HINT: &str =
+    "check the address, security.protocol in --source-config, and the source's max.connections.per.ip";
 
 /// Parses `host:port`, with an optional `PROTOCOL://` as Kafka's clients allow.
 fn parse_server(text: &str) -> Option<HostPort> {

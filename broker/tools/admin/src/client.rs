@@ -166,9 +166,14 @@ impl Admin {
     /// Returns a client of the same cluster whose concurrent requests share round trips; see [`Pipelines`]. It may
     /// send a request twice, and a request that a broker holds delays others.
     pub fn pipelined(&self) -> Self {
+        self.pipelined_on(PIPELINES)
+    }
+
+    /// Like [`Self::pipelined`], with at most this many connections to each broker.
+    pub fn pipelined_on(&self, connections: usize) -> Self {
         Self {
-            pipelines: Some(Pipelines::new(PIPELINES)),
-            pool: ConnectionPool::new(PIPELINES),
+            pipelines: Some(Pipelines::new(connections)),
+            pool: ConnectionPool::new(connections),
             brokers: self.brokers.lock().clone().into(),
             is_portable: self.is_portable,
             ..Self::new(self.connector.clone(), &self.client_id, self.retry_for)

@@ -462,6 +462,9 @@ fn explain_probe(error: ClientError) -> io::Error {
         ClientError::Io(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
             return io::Error::new(io::ErrorKind::ConnectionAborted, "the broker closed the connection");
         }
+        ClientError::Io(error) if error.kind() == io::ErrorKind::ConnectionReset => {
+            "the broker reset the connection, as it does beyond max.connections.per.ip"
+        }
         ClientError::Response(ResponseError::Length { .. }) => "this is not a Kafka listener",
         error => return io::Error::other(error),
     })

@@ -98,8 +98,8 @@ pub async fn compare_with_kafka(
     options: &CompareOptions,
     meter: &Meter,
 ) -> Result<Option<Comparison>> {
-    let here = &here.portable().pipelined();
-    let there = &there.portable().pipelined();
+    let here = &here.portable().pipelined_on(options.parallel);
+    let there = &there.portable().pipelined_on(options.parallel);
     // The other brokers' addresses help if a bootstrap broker fails.
     tokio::try_join!(here.cluster(), there.cluster())?;
     if !there.is_goatq().await? {
