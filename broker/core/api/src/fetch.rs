@@ -66,7 +66,7 @@ pub(super) async fn serve(cx: &RequestContext, request: FetchRequest, syncing: &
         REPLICA_STATE_VERSION.. => (request.replica_state.replica_id, request.replica_state.replica_epoch),
         _ => (request.replica_id, -1),
     };
-    let quota_bytes = if replica_id < 0 { cx.fetch_quota_bytes() } else { i32::MAX };
+    let quota_bytes = if replica_id < 0 { cx.fetch_quota_bytes(false) } else { i32::MAX };
     let is_follower = replica_id >= 0 && cx.may_on_cluster(AclOperation::ClusterAction);
     if is_follower && cx.node.image().brokers.get(replica_id).is_some() {
         cx.node.lost_brokers.record_fetch(replica_id);

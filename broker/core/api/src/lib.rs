@@ -189,11 +189,11 @@ impl RequestContext {
     }
 
     /// Bytes that the client's quota allows it to fetch now: 0 while that is overdrawn, `i32::MAX` without a quota.
-    fn fetch_quota_bytes(&self) -> i32 {
+    fn fetch_quota_bytes(&self, has_backlog: bool) -> i32 {
         if !self.node.quotas.are_set() {
             return i32::MAX;
         }
-        let bytes = self.node.quotas.fetch_allowance(self.quota_client(), self.node.clock.monotonic());
+        let bytes = self.node.quotas.fetch_allowance(self.quota_client(), has_backlog, self.node.clock.monotonic());
         i32::try_from(bytes).unwrap_or(i32::MAX)
     }
 

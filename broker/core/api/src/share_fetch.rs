@@ -106,7 +106,7 @@ async fn process(
         rules,
         max_wait,
         min_bytes: usize::try_from(request.min_bytes.min(request.max_bytes)).unwrap_or(0),
-        max_bytes: request.max_bytes.min(cx.fetch_quota_bytes()),
+        max_bytes: request.max_bytes.min(cx.fetch_quota_bytes(true)),
         max_records: request.max_records.into(),
         batch_size: request.batch_size.into(),
         strict_limit: request.share_acquire_mode == 1,

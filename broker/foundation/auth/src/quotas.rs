@@ -154,8 +154,8 @@ impl ClientQuotas {
     /// Records traffic of a client, given as principal and client id. Returns its throttle time.
     pub fn record(&self, quota_type: QuotaType, client: (&str, &str), amount: u64, now: Duration) -> Duration {
         if quota_type == QuotaType::Consumed {
-            // Only a Fetch knows whether it leaves records behind. Other readers must not keep the bucket in its reserve.
-            return self.record_fetch(client, amount, amount > 0, now);
+            // Only a Fetch knows whether it leaves records behind. Other readers count as having a backlog.
+            return self.record_fetch(client, amount, true, now);
         }
         let Some(quota) = self.limits.read().client_quota(quota_type, client) else { return Duration::ZERO };
         // As in Kafka, one slow request or a pause of the process throttles for at most a window.

@@ -39,7 +39,7 @@ pub(super) async fn read(cx: &RequestContext, read: ReadHeld) -> Result<Option<B
     let partition = replica(cx, read.topic_id, read.partition)?;
     let not_leader = |_| MirrorError::unavailable(format!("broker {} does not lead the partition", cx.node.id));
     partition.check_leader(-1).map_err(not_leader)?;
-    let max_bytes = usize::try_from(cx.fetch_quota_bytes()).unwrap_or(0).min(READ_BYTES);
+    let max_bytes = usize::try_from(cx.fetch_quota_bytes(true)).unwrap_or(0).min(READ_BYTES);
     let records = partition.read_held(read.backup, read.offset, max_bytes).await.map_err(MirrorError::unavailable)?;
     let records = records.map(|batches| batches.to_bytes());
     cx.record_quota_usage(ApiKey::Envelope, QuotaType::Consumed, || records.as_ref().map_or(0, Bytes::len) as u64);

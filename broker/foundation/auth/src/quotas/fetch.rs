@@ -25,12 +25,13 @@ fn usable(burst: Duration, has_backlog: bool) -> Duration {
 }
 
 impl ClientQuotas {
-    /// Returns the bytes that a client can fetch now. It is 0 only while the client has overdrawn its quota.
-    pub fn fetch_allowance(&self, client: (&str, &str), now: Duration) -> u64 {
+    /// Returns the bytes that a client can fetch now. It is 0 only while the client has overdrawn its quota, or has
+    /// a backlog and is down to the reserve.
+    pub fn fetch_allowance(&self, client: (&str, &str), has_backlog: bool, now: Duration) -> u64 {
         let Some(quota) = self.limits.read().client_quota(QuotaType::Consumed, client) else { return u64::MAX };
         let rate = quota.limit;
         self.with_fetch_bucket(quota, now, |bucket, burst| {
-            if !bucket.throttle_time(burst).is_zero() {
+            if !bucket.throttle_time(usable(burst, has_backlog)).is_zero() {
                 return 0;
             }
             let of_reserve = (rate * (burst / RESERVE_DIVISOR / RESERVE_RESPONSES).as_secs_f64()) as u64;
@@ -117,7 +118,7 @@ mod tests {
             if now < self.next_fetch || log_bytes == self.fetched {
                 return;
             }
-            let limit = quotas.fetch_allowance(CLIENT, now).min(self.max_bytes);
+            let limit = quotas.fetch_allowance(CLIENT, false, now).min(self.max_bytes);
             let planned = ((limit / self.batch).max(1) * self.batch).min(log_bytes - self.fetched);
             let has_backlog = self.fetched + planned < log_bytes;
             let bytes = if quotas.hold_fetch(CLIENT, planned, has_backlog, now) { planned } else { 0 };
@@ -170,7 +171,7 @@ mod tests {
         let mut next_share_fetch = Duration::ZERO;
         for now in (0..100_000).map(Duration::from_millis) {
             if now >= next_share_fetch {
-                let bytes = quotas.fetch_allowance(CLIENT, now).min(RATE);
+                let bytes = quotas.fetch_allowance(CLIENT, true, now).min(RATE);
                 shared += bytes;
                 next_share_fetch = now + quotas.record(QuotaType::Consumed, CLIENT, bytes, now) + ROUND_TRIP;
             }
@@ -185,7 +186,7 @@ mod tests {
         let held = (0..24).filter(|_| quotas.hold_fetch(CLIENT, 4 * RATE, true, Duration::ZERO)).count();
         assert_eq!(held, 3);
         quotas.release_fetch(CLIENT, 12 * RATE, Duration::ZERO);
-        assert_eq!(quotas.fetch_allowance(CLIENT, Duration::ZERO), 11 * RATE * 3 / 4);
+        assert_eq!(quotas.fetch_allowance(CLIENT, false, Duration::ZERO), 11 * RATE * 3 / 4);
     }
 
     #[test]
@@ -199,7 +200,7 @@ mod tests {
     fn a_huge_batch_is_paid_for_in_full() {
         let quotas = quotas_of(QuotaType::Consumed, &[("client-id", 1_000)]);
         assert_eq!(quotas.record_fetch(CLIENT, 1_000_000, false, Duration::ZERO), Duration::from_secs(990));
-        let allowance = |seconds| quotas.fetch_allowance(CLIENT, Duration::from_secs(seconds));
+        let allowance = |seconds| quotas.fetch_allowance(CLIENT, false, Duration::from_secs(seconds));
         assert_eq!([0, 988, 990].map(allowance), [0, 0, 343]);
     }
 
