@@ -189,7 +189,7 @@ impl RequestContext {
     }
 
     /// Bytes that the client's quota allows it to fetch now: 0 while that is overdrawn, `i32::MAX` without a quota.
-    /// A reader that `has_backlog` also gets 0 while only the reserve is left.
+    /// A reader that `has_backlog` can also get 0 while only the reserve is left.
     fn fetch_quota_bytes(&self, has_backlog: bool) -> i32 {
         if !self.node.quotas.are_set() {
             return i32::MAX;

@@ -10,6 +10,8 @@ pub(super) struct TokenBucket {
     updated: Duration,
     /// Tokens per second.
     rate: f64,
+    /// When a reader of a backlog may use the reserve of a fetch quota.
+    pub(super) backlog_turn: Duration,
 }
 
 impl TokenBucket {
@@ -23,13 +25,13 @@ impl TokenBucket {
 
     /// Takes tokens, or puts them back if `tokens` is negative. The bucket refills at `rate` from now on.
     pub(super) fn take(&mut self, tokens: f64, rate: f64, now: Duration) {
-        *self = Self { used: self.used(now) + tokens, updated: now.max(self.updated), rate };
+        *self = Self { used: self.used(now) + tokens, updated: now.max(self.updated), rate, ..*self };
     }
 
     /// Refills at `rate` from now on. The tokens in use take no longer to refill than they would have.
     pub(super) fn set_rate(&mut self, rate: f64, now: Duration) {
         let scale = if rate < self.rate { rate / self.rate } else { 1.0 };
-        *self = Self { used: self.used(now) * scale, updated: now.max(self.updated), rate };
+        *self = Self { used: self.used(now) * scale, updated: now.max(self.updated), rate, ..*self };
     }
 
     /// Returns the tokens that are left, if the bucket holds those of `burst`.

@@ -4,7 +4,7 @@
 //! has expired.
 //!
 //! - The last quarter of the bucket is a reserve. A fetch that leaves records behind, and so reads a backlog, gets none
-//!   while no more is left.
+//!   while no more is left, unless such fetches have lately got less than half of the rate.
 //! - A response takes the tokens above the reserve, or an eighth of the reserve, or one batch.
 //! - After a response, its connection waits until the bucket could pay for it again, or for one window.
 //!   So other readers of a backlog can go first.
@@ -19,9 +19,32 @@ const RESERVE_DIVISOR: u32 = 4;
 /// How many responses share the reserve, at least.
 const RESERVE_RESPONSES: u32 = 8;
 
-/// Returns the time whose tokens a fetch may use, of the `burst` that the bucket holds.
-fn usable(burst: Duration, has_backlog: bool) -> Duration {
-    if has_backlog { burst - burst / RESERVE_DIVISOR } else { burst }
+/// Returns the time whose tokens are above the reserve, of the `burst` that the bucket holds.
+fn unreserved(burst: Duration) -> Duration {
+    burst - burst / RESERVE_DIVISOR
+}
+
+/// Returns how long a fetch waits, if the bucket is to gain the tokens of `extra` first.
+fn wait(bucket: &TokenBucket, burst: Duration, has_backlog: bool, extra: Duration, now: Duration) -> Duration {
+    let for_any = bucket.throttle_time(burst.saturating_sub(extra));
+    if !has_backlog {
+        return for_any;
+    }
+    let for_unreserved = bucket.throttle_time(unreserved(burst).saturating_sub(extra));
+    let for_turn = bucket.backlog_turn.saturating_add(extra).saturating_sub(now);
+    // Throttle times are whole milliseconds.
+    let for_turn = Duration::from_millis(for_turn.as_millis().try_into().unwrap_or(u64::MAX));
+    for_any.max(for_unreserved.min(for_turn))
+}
+
+/// Takes a response's tokens, and returns the time in which the bucket regains them.
+fn charge(bucket: &mut TokenBucket, bytes: u64, rate: f64, has_backlog: bool, now: Duration) -> Duration {
+    let price = Duration::try_from_secs_f64(bytes as f64 / rate).unwrap_or(Duration::MAX);
+    bucket.take(bytes as f64, rate, now);
+    if has_backlog && bytes > 0 {
+        bucket.backlog_turn = now.saturating_add(price.saturating_mul(2));
+    }
+    price
 }
 
 impl ClientQuotas {
@@ -31,11 +54,11 @@ impl ClientQuotas {
         let Some(quota) = self.limits.read().client_quota(QuotaType::Consumed, client) else { return u64::MAX };
         let rate = quota.limit;
         self.with_fetch_bucket(quota, now, |bucket, burst| {
-            if !bucket.throttle_time(usable(burst, has_backlog)).is_zero() {
+            if !wait(bucket, burst, has_backlog, Duration::ZERO, now).is_zero() {
                 return 0;
             }
             let of_reserve = (rate * (burst / RESERVE_DIVISOR / RESERVE_RESPONSES).as_secs_f64()) as u64;
-            bucket.tokens(usable(burst, true)).max(of_reserve.min(bucket.tokens(burst))).max(1)
+            bucket.tokens(unreserved(burst)).max(of_reserve.min(bucket.tokens(burst))).max(1)
         })
     }
 
@@ -45,9 +68,9 @@ impl ClientQuotas {
         let Some(quota) = self.limits.read().client_quota(QuotaType::Consumed, client) else { return true };
         let rate = quota.limit;
         self.with_fetch_bucket(quota, now, |bucket, burst| {
-            let has_room = bucket.throttle_time(usable(burst, has_backlog)).is_zero();
+            let has_room = wait(bucket, burst, has_backlog, Duration::ZERO, now).is_zero();
             if has_room {
-                bucket.take(bytes as f64, rate, now);
+                charge(bucket, bytes, rate, has_backlog, now);
             }
             has_room
         })
@@ -64,10 +87,9 @@ impl ClientQuotas {
     pub fn record_fetch(&self, client: (&str, &str), bytes: u64, has_backlog: bool, now: Duration) -> Duration {
         let Some(quota) = self.limits.read().client_quota(QuotaType::Consumed, client) else { return Duration::ZERO };
         let rate = quota.limit;
-        let price = Duration::try_from_secs_f64(bytes as f64 / rate).unwrap_or(Duration::MAX);
         let delay = self.with_fetch_bucket(quota.clone(), now, |bucket, burst| {
-            bucket.take(bytes as f64, rate, now);
-            bucket.throttle_time(usable(burst, has_backlog).saturating_sub(price.min(self.config.window)))
+            let price = charge(bucket, bytes, rate, has_backlog, now);
+            wait(bucket, burst, has_backlog, price.min(self.config.window), now)
         });
         self.with_meter(quota, now, |meter| {
             meter.traffic.record(bytes, now);
@@ -161,6 +183,19 @@ mod tests {
                 assert!(least >= RATE, "a reader gets {least} bytes with {case}");
             }
         }
+    }
+
+    #[test]
+    fn consumers_whose_input_exceeds_the_quota_all_advance() {
+        let quotas = quotas_of(QuotaType::Consumed, &[("client-id", RATE)]);
+        let mut consumers = [(); 6].map(|()| Consumer { batch: 24_000, max_bytes: RATE, ..Consumer::default() });
+        let mut rng = StdRng::seed_from_u64(1);
+        for ms in (0..300_000).step_by(5) {
+            consumers.shuffle(&mut rng);
+            consumers.iter_mut().for_each(|it| it.poll(&quotas, ms / 100 * 24_000, Duration::from_millis(ms)));
+        }
+        let rates = consumers.map(|consumer| consumer.fetched / 300);
+        assert!(rates.iter().all(|rate| *rate > RATE / 10), "{rates:?}");
     }
 
     #[test]
