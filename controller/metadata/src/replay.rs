@@ -375,6 +375,7 @@ fn change_partition(image: &mut MetadataImage, record: &PartitionChangeRecord) -
     }
     let is_removed = |broker: &i32| record.replicas.as_ref().is_some_and(|replicas| !replicas.contains(broker));
     let removed: Vec<i32> = partition.replicas.iter().copied().filter(is_removed).collect();
+    let was_reassigning = partition.is_reassigning();
     set(&mut partition.isr, record.isr.as_ref());
     set(&mut partition.replicas, record.replicas.as_ref());
     set(&mut partition.directories, record.directories.as_ref());
@@ -384,6 +385,9 @@ fn change_partition(image: &mut MetadataImage, record: &PartitionChangeRecord) -
     set(&mut partition.last_known_elr, record.last_known_elr.as_ref());
     let topic_id = record.topic_id;
     let partition_epoch = partition.partition_epoch;
+    let is_reassigning = partition.is_reassigning();
+    image.topics.reassigning += usize::from(is_reassigning);
+    image.topics.reassigning -= usize::from(was_reassigning);
     if record.unclean {
         image.topics.deletions.mark_incomplete(topic_id, record.partition_id);
     }

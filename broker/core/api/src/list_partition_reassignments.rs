@@ -27,6 +27,7 @@ pub(crate) async fn handle(
     }
     let image = cx.node.image();
     let topics = match request.topics {
+        None if !image.topics.has_reassignments() => Vec::new(),
         None => image.topics.iter().filter_map(|topic| ongoing(topic, 0..topic.partition_count())).collect(),
         Some(requested) => {
             let named = |requested: ListPartitionReassignmentsTopics| {

@@ -28,6 +28,11 @@ impl TopicPartitions {
     pub fn get(&self, index: i32) -> Option<&Arc<Partition>> {
         self.partitions.get(&index)
     }
+
+    /// Returns the local partitions in their order.
+    pub fn all(&self) -> Vec<Arc<Partition>> {
+        self.partitions.values().cloned().collect()
+    }
 }
 
 /// All partitions that this node holds, by topic name or id and index. Only [`Self::all`] and the `any_` lookups

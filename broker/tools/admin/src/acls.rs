@@ -198,10 +198,16 @@ impl Admin {
 
     /// Lists the memberships of roles, sorted by member. Kafka and a cluster below their format level have none.
     pub async fn memberships(&self) -> Result<Vec<Acl>> {
+        self.memberships_of(None).await
+    }
+
+    /// Like [`Self::memberships`], for one role if that is named.
+    pub(crate) async fn memberships_of(&self, role: Option<&str>) -> Result<Vec<Acl>> {
         if !self.has_roles().await? {
             return Ok(Vec::new());
         }
-        self.acls(&AclFilter { resource_type: Some(ResourceType::Role), ..AclFilter::default() }).await
+        let resource_name = role.map(str::to_owned);
+        self.acls(&AclFilter { resource_type: Some(ResourceType::Role), resource_name, ..AclFilter::default() }).await
     }
 
     /// Creates the ACLs that do not exist yet.

@@ -55,8 +55,13 @@ impl Admin {
     /// `name` may have the form `Role:NAME`.
     pub async fn role(&self, name: &str) -> Result<Role> {
         let name = role_name(name);
-        let found = self.roles().await?.into_iter().find(|role| role.name == name);
-        found.ok_or_else(|| AdminError::new(ErrorKind::NotFound, format!("role {name} has no members and no ACLs")))
+        let granted = AclFilter { principal: Some(format!("{ROLE_PREFIX}{name}")), ..AclFilter::default() };
+        let (acls, memberships) = tokio::try_join!(self.acls(&granted), self.memberships_of(Some(name)))?;
+        if acls.is_empty() && memberships.is_empty() {
+            return Err(AdminError::new(ErrorKind::NotFound, format!("role {name} has no members and no ACLs")));
+        }
+        let members = memberships.into_iter().map(|membership| membership.principal).collect();
+        Ok(Role { name: name.to_owned(), members, acls })
     }
 
     /// Asks the cluster, until the result is one that no upgrade can change.

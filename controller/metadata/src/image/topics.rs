@@ -117,6 +117,10 @@ impl TopicImage {
     pub fn partition_count(&self) -> i32 {
         i32::try_from(self.partitions.len()).unwrap_or(i32::MAX)
     }
+
+    fn reassigning(&self) -> usize {
+        self.partitions.iter().filter(|partition| partition.is_reassigning()).count()
+    }
 }
 
 /// All topics, by id and by name. Only [`Self::all`] and the `any_` lookups include recoverable topics.
@@ -128,6 +132,8 @@ pub struct TopicsImage {
     by_folded: OrderedMap<ByteString, ByteString>,
     partitions: usize,
     hidden_topics: usize,
+    /// The partitions that are being reassigned, including those of recoverable topics.
+    pub(crate) reassigning: usize,
     pub(crate) deletions: DeletionsImage,
     removals: RemovalHistory,
     pub(crate) mirrors: MirrorsImage,
@@ -190,6 +196,11 @@ impl TopicsImage {
         self.partitions
     }
 
+    /// Whether any partition is being reassigned.
+    pub fn has_reassignments(&self) -> bool {
+        self.reassigning > 0
+    }
+
     /// The topics that are recoverable or have been undeleted.
     pub fn deletions(&self) -> &DeletionsImage {
         &self.deletions
@@ -229,6 +240,7 @@ impl TopicsImage {
             true => self.hidden_topics += 1,
             false => self.partitions += topic.partitions.len(),
         }
+        self.reassigning += topic.reassigning();
         self.by_name.insert(topic.name.clone(), topic.id);
         if let Some(folded) = topic_name::fold(&topic.name) {
             self.by_folded.insert(folded, topic.name.clone());
@@ -247,6 +259,7 @@ impl TopicsImage {
             true => self.hidden_topics -= 1,
             false => self.partitions -= topic.partitions.len(),
         }
+        self.reassigning -= topic.reassigning();
         self.deletions.remove(*id);
         if self.mirrors.is_read_only(*id) {
             self.mirrors.topics.remove(id);
@@ -257,6 +270,7 @@ impl TopicsImage {
     /// Appends a partition to a topic.
     pub(crate) fn push_partition(&mut self, id: &Uuid, partition: PartitionImage) {
         if let Some(topic) = self.by_id.get_mut(id) {
+            self.reassigning += usize::from(partition.is_reassigning());
             Arc::make_mut(topic).partitions.push(Arc::new(partition));
             self.partitions += usize::from(!topic.is_deleted());
         }

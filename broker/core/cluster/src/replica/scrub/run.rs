@@ -83,11 +83,10 @@ impl Scrubber {
     async fn verify(&self, run: &Run) {
         // One snapshot, so that a replica that moves between directories is not missed.
         let mut selected = vec![Vec::new(); self.dirs.len()];
-        for partition in self.parts.partitions.snapshot().iter() {
-            let id = ReplicaId::of(partition);
+        for partition in &self.selected(&run.selection) {
             let index = self.dirs.iter().position(|dir| dir.holds(partition)).unwrap_or(0);
-            if let Some(ids) = selected.get_mut(index).filter(|_| run.selection.contains(id)) {
-                ids.push(id);
+            if let Some(ids) = selected.get_mut(index) {
+                ids.push(ReplicaId::of(partition));
                 run.progress.lock().replicas += 1;
             }
         }

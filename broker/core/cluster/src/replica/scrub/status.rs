@@ -1,6 +1,7 @@
 //! What the scrubber and the repair task know, for metrics and commands. It waits for no disk.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -30,7 +31,12 @@ impl Scrubber {
     /// Returns the result of a run, in which a replica without an open log counts as unchecked.
     pub(super) fn result(&self, selection: &Selection, findings: &BTreeMap<ReplicaId, Finding>) -> ScrubStatus {
         let mut replicas = self.replica_statuses(selection, findings);
-        for topic in self.parts.applied.image().topics.iter() {
+        let image = self.parts.applied.image();
+        let topics = match selection.topics.is_empty() {
+            true => Vec::from_iter(image.topics.iter()),
+            false => selection.topics.iter().filter_map(|id| image.topics.by_id(id)).collect(),
+        };
+        for topic in topics {
             for (index, assigned) in (0..).zip(topic.partitions.iter()) {
                 let id = ReplicaId { topic_id: topic.id, index };
                 if assigned.replicas.contains(&self.parts.node_id)
@@ -75,9 +81,24 @@ impl Scrubber {
     }
 
     fn replica_statuses(&self, selection: &Selection, findings: &BTreeMap<ReplicaId, Finding>) -> Vec<ReplicaStatus> {
-        let all = self.parts.partitions.snapshot();
-        let selected = all.iter().filter(|partition| selection.contains(ReplicaId::of(partition)));
-        selected.filter_map(|partition| replica_status(partition, findings.get(&ReplicaId::of(partition)))).collect()
+        let selected = self.selected(selection);
+        selected.iter().filter_map(|it| replica_status(it, findings.get(&ReplicaId::of(it)))).collect()
+    }
+
+    /// Returns the selected replicas of this node.
+    pub(super) fn selected(&self, selection: &Selection) -> Vec<Arc<Partition>> {
+        let partitions = &self.parts.partitions;
+        let mut selected = match selection.topics.is_empty() {
+            true => partitions.all(),
+            false => selection
+                .topics
+                .iter()
+                .filter_map(|id| partitions.any_topic_by_id(*id))
+                .flat_map(|it| it.all())
+                .collect(),
+        };
+        selected.retain(|partition| selection.contains(ReplicaId::of(partition)));
+        selected
     }
 
     fn summarize(&self, selection: &Selection, mut replicas: Vec<ReplicaStatus>) -> ScrubStatus {
