@@ -479,6 +479,6 @@ SELECTIONS = {
     "manual": {
         *("openmessaging", "steady-rf3", "bandwidth", "replay", "lagging", "burst", "write-1000", "fetch", "cold-10"),
         *("latency", "librdkafka", "transactions", "tls", "follower", "fail-over", "recovery", "ceilings"),
-        *("idle", "slow-disk", "zones", "queues"),
+        *("idle", "slow-disk", "zones", "queues", "java-1", "java-4", "java-16"),
     },
 }
