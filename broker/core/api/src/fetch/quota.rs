@@ -31,6 +31,10 @@ impl Target {
 }
 
 impl<'a> FetchOperation<'a> {
+    fn planned_bytes(&self) -> u64 {
+        self.targets.iter().flat_map(|target| &target.read).map(|read| read.max_len() as u64).sum()
+    }
+
     /// Leaves all records out of the response if the quota has no room for them. Offsets and errors remain.
     pub(super) fn hold_quota(&mut self) -> Option<QuotaHold<'a>> {
         let cx = self.cx;
@@ -38,7 +42,13 @@ impl<'a> FetchOperation<'a> {
             return None;
         }
         let has_backlog = self.targets.iter().any(|target| target.has_backlog(self.params.isolation));
-        let mut bytes = self.targets.iter().flat_map(|target| &target.read).map(|read| read.max_len() as u64).sum();
+        if has_backlog {
+            let allowance = cx.fetch_quota_bytes(true);
+            if allowance > 0 && self.planned_bytes() > u64::from(allowance.unsigned_abs()) {
+                self.read_again(allowance);
+            }
+        }
+        let mut bytes = self.planned_bytes();
         if !cx.node.quotas.hold_fetch(cx.quota_client(), bytes, has_backlog, cx.node.clock.monotonic()) {
             self.targets.iter_mut().flat_map(|target| &mut target.read).for_each(|read| read.slice = None);
             bytes = 0;

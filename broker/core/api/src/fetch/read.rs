@@ -178,6 +178,12 @@ impl<'a> FetchOperation<'a> {
         }
     }
 
+    /// Chooses the records anew, within a lower limit.
+    pub(super) fn read_again(&mut self, max_bytes: i32) {
+        self.params.max_bytes = self.params.max_bytes.min(max_bytes);
+        self.poll_partitions();
+    }
+
     /// Waits if this follower sends the consumer back.
     pub(super) async fn delay_return_to_leader(&self) {
         let is_sent_back = |target: &Target| {

@@ -5,7 +5,7 @@
 //!
 //! - The last quarter of the bucket is a reserve. A fetch that leaves records behind, and so reads a backlog, gets none
 //!   while no more is left, unless such fetches have lately got less than half of the rate.
-//! - A response takes the tokens above the reserve, or an eighth of the reserve, or one batch.
+//! - Such a fetch takes the tokens above the reserve, or an eighth of the reserve, or one batch. Others may take all.
 //! - After a response, its connection waits until the bucket could pay for it again, or for one window.
 //!   So other readers of a backlog can go first.
 
@@ -16,7 +16,7 @@ use super::{ClientQuotas, Quota, QuotaType};
 
 /// The bucket's size divided by that of its reserve.
 const RESERVE_DIVISOR: u32 = 4;
-/// How many responses share the reserve, at least.
+/// The reserve's size divided by what one fetch with a backlog may take of it.
 const RESERVE_RESPONSES: u32 = 8;
 
 /// Returns the time whose tokens are above the reserve, of the `burst` that the bucket holds.
@@ -57,8 +57,12 @@ impl ClientQuotas {
             if !wait(bucket, burst, has_backlog, Duration::ZERO, now).is_zero() {
                 return 0;
             }
+            let left = bucket.tokens(burst).max(1);
+            if !has_backlog {
+                return left;
+            }
             let of_reserve = (rate * (burst / RESERVE_DIVISOR / RESERVE_RESPONSES).as_secs_f64()) as u64;
-            bucket.tokens(unreserved(burst)).max(of_reserve.min(bucket.tokens(burst))).max(1)
+            bucket.tokens(unreserved(burst)).max(of_reserve).clamp(1, left)
         })
     }
 
@@ -140,9 +144,12 @@ mod tests {
             if now < self.next_fetch || log_bytes == self.fetched {
                 return;
             }
-            let limit = quotas.fetch_allowance(CLIENT, false, now).min(self.max_bytes);
-            let planned = ((limit / self.batch).max(1) * self.batch).min(log_bytes - self.fetched);
-            let has_backlog = self.fetched + planned < log_bytes;
+            let plan = |has_backlog| {
+                let limit = quotas.fetch_allowance(CLIENT, has_backlog, now).min(self.max_bytes);
+                ((limit / self.batch).max(1) * self.batch).min(log_bytes - self.fetched)
+            };
+            let has_backlog = self.fetched + plan(false) < log_bytes;
+            let planned = plan(has_backlog);
             let bytes = if quotas.hold_fetch(CLIENT, planned, has_backlog, now) { planned } else { 0 };
             quotas.release_fetch(CLIENT, bytes, now);
             self.fetched += bytes;
@@ -186,6 +193,19 @@ mod tests {
     }
 
     #[test]
+    fn a_consumer_of_bursts_keeps_up_beside_backlogs() {
+        let quotas = quotas_of(QuotaType::Consumed, &[("client-id", RATE)]);
+        let [mut live, mut lagging @ ..] =
+            [(); 9].map(|()| Consumer { batch: 50_000, max_bytes: 50 * RATE, ..Consumer::default() });
+        for ms in (0..90_000).step_by(5) {
+            let now = Duration::from_millis(ms);
+            lagging.iter_mut().for_each(|consumer| consumer.poll(&quotas, u64::MAX, now));
+            live.poll(&quotas, ms / 3_000 * 600_000, now);
+            assert!(live.fetched >= ms.saturating_sub(100) / 3_000 * 600_000, "it is behind after {ms} ms");
+        }
+    }
+
+    #[test]
     fn consumers_whose_input_exceeds_the_quota_all_advance() {
         let quotas = quotas_of(QuotaType::Consumed, &[("client-id", RATE)]);
         let mut consumers = [(); 6].map(|()| Consumer { batch: 24_000, max_bytes: RATE, ..Consumer::default() });
@@ -221,7 +241,7 @@ mod tests {
         let held = (0..24).filter(|_| quotas.hold_fetch(CLIENT, 4 * RATE, true, Duration::ZERO)).count();
         assert_eq!(held, 3);
         quotas.release_fetch(CLIENT, 12 * RATE, Duration::ZERO);
-        assert_eq!(quotas.fetch_allowance(CLIENT, false, Duration::ZERO), 11 * RATE * 3 / 4);
+        assert_eq!(quotas.fetch_allowance(CLIENT, true, Duration::ZERO), 11 * RATE * 3 / 4);
     }
 
     #[test]
@@ -236,7 +256,7 @@ mod tests {
         let quotas = quotas_of(QuotaType::Consumed, &[("client-id", 1_000)]);
         assert_eq!(quotas.record_fetch(CLIENT, 1_000_000, false, Duration::ZERO), Duration::from_secs(990));
         let allowance = |seconds| quotas.fetch_allowance(CLIENT, false, Duration::from_secs(seconds));
-        assert_eq!([0, 988, 990].map(allowance), [0, 0, 343]);
+        assert_eq!([0, 988, 990].map(allowance), [0, 0, 1_000]);
     }
 
     #[test]
