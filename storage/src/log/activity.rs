@@ -28,13 +28,11 @@ pub(super) struct Activity {
     phase: AtomicU8,
     /// Whether sweeps of the tail caches visit the log. Changes under the state lock.
     is_swept: AtomicBool,
-    /// Whether its directory lists the log among the open ones.
-    is_listed: AtomicBool,
 }
 
 impl Activity {
     pub(super) fn new(log: Weak<Log>) -> Self {
-        Self { log, phase: AtomicU8::new(IDLE), is_swept: AtomicBool::new(false), is_listed: AtomicBool::new(false) }
+        Self { log, phase: AtomicU8::new(IDLE), is_swept: AtomicBool::new(false) }
     }
 }
 
@@ -81,14 +79,6 @@ impl Log {
 
     pub(super) fn weak(&self) -> Weak<Log> {
         self.activity.log.clone()
-    }
-
-    pub(crate) fn is_listed(&self) -> bool {
-        self.activity.is_listed.load(Ordering::SeqCst)
-    }
-
-    pub(crate) fn set_listed(&self, is_listed: bool) {
-        self.activity.is_listed.store(is_listed, Ordering::SeqCst);
     }
 
     /// Makes the next maintenance round visit this log.

@@ -61,7 +61,7 @@ impl LogDir {
 
     /// Closes a log that is to be deleted, if it is open. How long its files stay, in ms.
     pub(super) fn abandon(&self, name: &str) -> i64 {
-        let Some(log) = self.unlist(name) else { return 0 };
+        let Some(log) = self.logs.lock().remove(name) else { return 0 };
         log.abandon();
         log.config().file_delete_delay_ms
     }

@@ -135,16 +135,8 @@ impl LogDir {
     /// The others need neither [`Log::flush`] nor [`Log::purge`].
     pub fn active_logs(&self) -> Vec<Arc<Log>> {
         let mut active = self.resources.active.list();
-        active.retain(|log| log.is_listed());
+        active.retain(|log| self.logs.lock().get(log.name()).is_some_and(|open| Arc::ptr_eq(open, log)));
         active
-    }
-
-    /// Takes a log out of the open ones.
-    pub(super) fn unlist(&self, name: &str) -> Option<Arc<Log>> {
-        let mut logs = self.logs.lock();
-        let log = logs.remove(name)?;
-        log.set_listed(false);
-        Some(log)
     }
 
     /// Opens or creates one log; see [`LogDir::open_logs`].
@@ -204,7 +196,6 @@ impl LogDir {
                 return Err(OpenLogError::Log(error.into()));
             }
             self.unopened.lock().remove(&name);
-            log.set_listed(true);
             self.logs.lock().insert(name, log.clone());
             log.wake();
             Ok(log)
@@ -486,8 +477,7 @@ impl LogDir {
     pub fn close_clean(&self, broker_epoch: i64, now_ms: i64) -> Result<(), MaintenanceError> {
         let _running = self.maintenance.lock();
         self.commit.journal().inspect(|journal| journal.release_claim());
-        let logs = Vec::from_iter(std::mem::take(&mut *self.logs.lock()).into_values());
-        logs.iter().for_each(|log| log.set_listed(false));
+        let logs = std::mem::take(&mut *self.logs.lock()).into_values().collect();
         let failed = self.checkpoint_in_parallel(logs, self.checkpoints.begin_round(), |log| log.close(now_ms));
         self.commit.close();
         failed.into_result()?;

@@ -79,7 +79,7 @@ impl LogDir {
     pub fn quarantine(&self, folder: &LogFolder, displaced: bool, unique: Uuid, now_ms: i64) -> io::Result<PathBuf> {
         let name = partition_dir(&folder.topic, folder.partition);
         if !folder.is_future {
-            let open = self.unlist(&name);
+            let open = self.logs.lock().remove(&name);
             if let Some(log) = open {
                 // The journal finds logs by name: records that only it holds must reach the segments first.
                 let closed = log.close(now_ms);

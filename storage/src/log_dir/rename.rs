@@ -66,7 +66,7 @@ impl LogDir {
     fn close_log(&self, name: &str, now_ms: i64) -> io::Result<()> {
         let Some(log) = self.logs.lock().get(name).cloned() else { return Ok(()) };
         let end = log.close(now_ms).map_err(io::Error::other)?;
-        self.unlist(name);
+        self.logs.lock().remove(name);
         self.checkpoints.insert(name, offsets_of(&log, end));
         log.abandon();
         Ok(())
