@@ -5,6 +5,7 @@ import os
 import socket
 import ssl
 from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -18,12 +19,6 @@ from testbed.release import Release
 
 GUEST_VALUES = CHART / "tests/guest/values"
 SLOW = f"--values={GUEST_VALUES}/slow.yaml"
-PRODUCTION = (
-    f"--values={CHART}/values-production.yaml",
-    f"--values={GUEST_VALUES}/scaled-down.yaml",
-    f"--values={GUEST_VALUES}/provisioned.yaml",
-    SLOW,
-)
 # Shortens the rolls whose acknowledgement delay is not a target.
 NO_DNS_WAIT = "rollingRestart.dnsCacheSeconds=0"
 # Shortens the Job that runs after each upgrade.
@@ -81,16 +76,23 @@ class Production:
     load: Load
 
 
-@pytest.fixture(scope="class")
-def production() -> Iterator[Production]:
+@contextmanager
+def installed_for_production(name: str, *arguments: str, chart: Path = CHART) -> Iterator[Production]:
     """Three dedicated controllers and three brokers with TLS, SCRAM and ACLs. A provisioned user writes and reads."""
     password = 'a "quoted", $(ODD) \\ password'
-    with Release("production") as release:
+    files = (chart / "values-production.yaml", GUEST_VALUES / "scaled-down.yaml", GUEST_VALUES / "provisioned.yaml")
+    with Release(name) as release:
         release.kubectl("create", "secret", "generic", "billing-login", f"--from-literal=password={password}")
-        release.install(*PRODUCTION)
+        release.install(*(f"--values={file}" for file in files), SLOW, *arguments, chart=chart)
         with Load(release.login("billing", password)) as load:
             load.checkpoint("install the production values")
             yield Production(release, release.login("admin"), load)
+
+
+@pytest.fixture(scope="class")
+def production() -> Iterator[Production]:
+    with installed_for_production("production") as installed:
+        yield installed
 
 
 class TestProduction:
@@ -224,26 +226,38 @@ def test_turn_on_tls_and_sasl_between_nodes() -> None:
 
 
 def test_upgrade_from_the_last_release() -> None:
-    old_chart = Path(os.environ["OLD_CHART"])
-    registry.push_goatq("20048650", os.environ["GOATQ_OLD"], old_chart)
-    with Release("upgrade") as release:
-        client = release.plaintext
-        release.install(SLOW, "--set=controller.replicaCount=3,image.tag=20048650", chart=old_chart)
-        create_topic(client)
-        with Load(client) as load:
-            load.checkpoint("install 20048650")
-            release.upgrade("image.tag=", NO_DNS_WAIT)
+    old_chart, old_tag = Path(os.environ["OLD_CHART"]), "20048650"
+    registry.push_goatq(old_tag, os.environ["GOATQ_OLD"], old_chart)
+    with installed_for_production("upgrade", f"--set=image.tag={old_tag}", chart=old_chart) as production:
+        release, admin, load = production.release, production.admin, production.load
+
+        def check(step: str, tag: str, level: int) -> None:
             pods = release.pods.existing().values()
-            assert {pod.manifest["spec"]["containers"][0]["image"] for pod in pods} == {f"goatq:{registry.CURRENT_TAG}"}
-            assert metadata(client).cluster_id == release.secret("goatq-kraft", "cluster-id")
-            assert topic_config(client, "min.insync.replicas") == "2"
-            load.checkpoint("upgrade")
-            release.helm("rollback")
-            release.wait_for_rollout()
-            load.checkpoint("roll back")
-            release.upgrade("image.tag=", NO_DNS_WAIT)
-            assert "nothing to do" in release.goatq("cluster upgrade --wait=1m")
-            load.checkpoint("upgrade again")
+            assert {pod.manifest["spec"]["containers"][0]["image"] for pod in pods} == {f"goatq:{tag}"}
+            assert json.loads(release.goatq("cluster upgrade --dry-run --json --wait=1m"))["from"] == level
+            assert metadata(admin).cluster_id == release.secret("goatq-kraft", "cluster-id")
+            assert topic_config(admin, "min.insync.replicas") == "2"
+            wait_for_replicas_on(admin, {100, 101, 102})
+            load.checkpoint(step)
+
+        release.upgrade("image.tag=", NO_DNS_WAIT)
+        check("upgrade", registry.CURRENT_TAG, 5)
+        release.helm("rollback")
+        release.wait_for_rollout()
+        check("roll back", old_tag, 5)
+        release.upgrade("image.tag=", NO_DNS_WAIT, PROVISIONED)
+        check("upgrade again", registry.CURRENT_TAG, 5)
+        release.goatq("cluster upgrade --yes --wait=1m")
+        release.replace("goatq-broker-101")
+        check("raise the level, and replace a broker", registry.CURRENT_TAG, 6)
+
+
+def test_change_the_protocols_with_a_full_stop() -> None:
+    with Release("full-stop") as release:
+        release.install(SLOW, f"--set=controller.replicaCount=3,{NO_DNS_WAIT}")
+        create_topic(release.plaintext)
+        with Load(release.plaintext) as load:
+            load.checkpoint("install three plaintext nodes")
         secure = ("listeners.client.protocol=SASL_SSL", "listeners.controller.protocol=SASL_SSL")
         for change in (["controller.replicaCount=5"], secure):
             with pytest.raises(CommandError, match="cannot change"):
