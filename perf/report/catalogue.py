@@ -23,7 +23,6 @@ from servers import (
     JournalDiskGoatq,
     Kafka,
     LimitedGoatq,
-    MajorityGoatq,
     MeteredGoatq,
     Nats,
     PageCacheGoatq,
@@ -78,13 +77,13 @@ def brokers(binaries: dict[str, Path], nodes: int = 1) -> list[Broker]:
     return [Kafka("Kafka", nodes), *goatqs(binaries, nodes)]
 
 
-def pairs(binaries: dict[str, Path]) -> list[Broker]:
+def pairs(binaries: dict[str, Path], nodes: int = 1) -> list[Broker]:
     """The brokers that sync before they acknowledge, and then those that do not."""
     return [
-        SyncingKafka("Kafka, fsync", 1),
-        *(Goatq(f"{name}, fsync", 1, binary) for name, binary in binaries.items()),
-        Kafka("Kafka, no fsync", 1),
-        PageCacheGoatq("goatQ, no fsync", 1, binaries["goatQ"]),
+        SyncingKafka("Kafka, fsync", nodes),
+        *(Goatq(f"{name}, fsync", nodes, binary) for name, binary in binaries.items()),
+        Kafka("Kafka, no fsync", nodes),
+        PageCacheGoatq("goatQ, no fsync", nodes, binaries["goatQ"]),
     ]
 
 
@@ -122,11 +121,7 @@ def in_containers(binaries: dict[str, Path]) -> list[Broker]:
 
 
 def cloud_clusters(binaries: dict[str, Path]) -> list[Broker]:
-    servers = [
-        *brokers(binaries, 3),
-        MajorityGoatq("goatQ, fsync-majority", 3, binaries["goatQ"]),
-        PageCacheGoatq("goatQ, no fsync", 3, binaries["goatQ"]),
-    ]
+    servers = pairs(binaries, 3)
     for server in servers:
         server.has_volume = True
         server.round_trip_s = 0.002

@@ -29,16 +29,15 @@ class Figure:
 BOTH = Pair("Both", "goatQ, fsync", "Kafka, fsync")
 NEITHER = Pair("Neither", "goatQ, no fsync", "Kafka, no fsync")
 DEFAULTS = Pair("goatQ", "goatQ, fsync", "Kafka, no fsync")
-CLUSTER = Pair("goatQ", "goatQ", "Kafka")
 FIGURES = [
     Figure("Throughput of 16 producers in a burst of 1 GB", "burst", "MB/s", BOTH),
     Figure("The same burst, without syncs", "burst", "MB/s", NEITHER),
-    Figure("Throughput of 16 KiB batches to 100 partitions, on a disk of 50 MB/s", "bandwidth", "MB/s", DEFAULTS),
+    Figure("Throughput of one Java producer to 100 partitions, on a volume of 50 MB/s", "java-1", "MB/s", DEFAULTS),
     Figure("Median latency from producer to consumer, at 200 records/s", "latency", "p50 ms", DEFAULTS),
     Figure("Median write latency while consumers of old records saturate the disk", "replay", "p50 ms", DEFAULTS),
-    Figure("Median latency of one producer at 500 records/s, in three zones 2 ms apart", "zones", "p50 ms", CLUSTER),
-    Figure("p99 latency at 100 records/s, while one of three disks takes 200 ms", "slow-disk", "p99 ms", CLUSTER),
-    Figure("Time to replace a frozen leader, with default timeouts", "fail-over", "s", CLUSTER),
+    Figure("Median latency of one producer at 500 records/s, in three zones 2 ms apart", "zones", "p50 ms", DEFAULTS),
+    Figure("p99 latency at 100 records/s, while one of three disks takes 200 ms", "slow-disk", "p99 ms", DEFAULTS),
+    Figure("Time to replace a frozen leader, with default timeouts", "fail-over", "s", DEFAULTS),
 ]
 
 
@@ -47,21 +46,36 @@ def median_text(cell: Cell | None, measure: str) -> str:
     return f"{text} {measure.split()[-1]}" if text[0].isdigit() else text
 
 
+def number_in(text: str) -> float:
+    return float(text.split()[0].replace(",", ""))
+
+
 def is_behind(goatq: str, kafka: str) -> bool:
     """Compares two figures as they are printed."""
     if not (goatq[0].isdigit() and kafka[0].isdigit()):
         return False
-    ours, theirs = (float(text.split()[0].replace(",", "")) for text in (goatq, kafka))
+    ours, theirs = number_in(goatq), number_in(kafka)
     return ours < theirs if goatq.endswith("/s") else ours > theirs
 
 
+def loses_by_sync(synced: str, unsynced: str, kafka: str) -> bool:
+    """Whether goatQ makes up at least half of its gap to Kafka when it does not sync."""
+    if not unsynced[0].isdigit():
+        return False
+    return (number_in(unsynced) - number_in(synced)) / (number_in(kafka) - number_in(synced)) >= 0.5
+
+
 def line(figure: Figure, cells: dict[str, Cell]) -> list[str]:
-    goatq = median_text(cells.get(figure.pair.goatq), figure.measure)
-    kafka = median_text(cells.get(figure.pair.kafka), figure.measure)
+    def shown(column: str) -> str:
+        return median_text(cells.get(column), figure.measure)
+
+    goatq, kafka = shown(figure.pair.goatq), shown(figure.pair.kafka)
     if is_behind(goatq, kafka):
-        goatq += " (**behind**)"
-        if majority := cells.get("goatQ, fsync-majority"):
-            goatq += f"; {median_text(majority, figure.measure)} with `fsync-majority`"
+        if figure.pair == DEFAULTS and loses_by_sync(goatq, shown(NEITHER.goatq), kafka):
+            goatq += " (**behind**, because it syncs)"
+            kafka += f"; {shown(BOTH.kafka)} if it syncs"
+        else:
+            goatq += " (**behind**)"
     return [figure.text, figure.pair.who_syncs, goatq, kafka]
 
 

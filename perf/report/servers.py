@@ -302,13 +302,6 @@ class PageCacheGoatq(Goatq):
         return super().define({**settings, "log.durability": "page-cache"})
 
 
-class MajorityGoatq(Goatq):
-    """Nodes that commit without their slowest disk."""
-
-    def define(self, settings: Settings) -> Cluster:
-        return super().define({**settings, "log.durability": "fsync-majority"})
-
-
 class MeteredGoatq(Goatq):
     """A node that serves metrics, and measures its clients against quotas that they never reach."""
 
