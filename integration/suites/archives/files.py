@@ -5,10 +5,11 @@ import subprocess
 from dataclasses import asdict
 from pathlib import Path
 
+from archives.settings import JWKS
 from archives.sites import Archive, Manifest, Site
 
 TESTDATA = Path(__file__).with_name("testdata")
-RELEASES = range(1, 9)
+RELEASES = range(1, 10)
 
 
 def path(release: int) -> Path:
@@ -19,7 +20,8 @@ def pack(archive: Archive) -> Path:
     folder = archive.main.folder
     manifests = {"main": asdict(archive.main.manifest), "source": archive.source and asdict(archive.source.manifest)}
     (folder / "manifest.json").write_text(json.dumps(manifests))
-    roots = [*folder.glob("*-[0-9]/**/data"), *folder.glob("store"), *folder.glob("backups"), folder / "manifest.json"]
+    roots = [*folder.glob("*-[0-9]/**/data"), folder / "manifest.json"]
+    roots += [*folder.glob("store"), *folder.glob("backups"), *folder.glob(JWKS)]
     entries = [entry for root in roots for entry in [root, *root.rglob("*")]]
     for entry in entries:
         if entry.is_file() and entry.stat().st_size > 1 << 20:

@@ -6,6 +6,10 @@ INT_MAX = 2**31 - 1
 ADMIN, ADMIN_PASSWORD = "admin", "bootstrap-password"
 MIRROR_USER = "mirror"
 ENCRYPTION_KEY = "0123456789abcdef" * 4
+JWKS = "jwks.json"
+ISSUER = "https://issuer.test"
+AUDIENCE = "kafka"
+RETENTION_BYTES = 1 << 40
 # Object keys escape the slash. Release 0.1 accepts only the URL-safe alphabet.
 CLUSTER_IDS = {
     "node": "q3Zx/8kTQ0+uWb1mJc5dHg",
@@ -62,6 +66,8 @@ SHARED: dict[int, dict[str, object]] = {
     },
     3: {"undeleted.topic.grace.ms": CENTURY_MS},
     4: {"secrets.encryption.keys": ENCRYPTION_KEY},
+    # The lowest size limit makes the trail drop most events of the changes that only fill the metadata log.
+    9: {"audit.retention.ms": CENTURY_MS, "audit.retention.bytes": 1 << 20},
 }
 
 
@@ -79,6 +85,17 @@ def node_settings(release: int, name: str, size: int) -> dict[str, dict[str, str
         "default.replication.factor": size,
         "min.insync.replicas": min(size, 2),
     }
+    if release >= 9 and name != "restored":
+        # A new cluster gets this limit only from the backup.
+        shared["log.retention.bytes"] = RETENTION_BYTES
+    if release >= 9 and name == "node":
+        shared |= {
+            "sasl.enabled.mechanisms": "SCRAM-SHA-256,SCRAM-SHA-512,OAUTHBEARER",
+            "sasl.oauthbearer.groups.claim.name": "groups",
+            "sasl.oauthbearer.expected.issuer": ISSUER,
+            "sasl.oauthbearer.expected.audience": AUDIENCE,
+            "sasl.oauthbearer.jwks.endpoint.url": f"file:{FOLDER}/{JWKS}",
+        }
     files: dict[int, dict[str, object]] = {}
     for node in ids:
         files[node] = shared | {

@@ -1,6 +1,8 @@
 """A cluster of an archive, and its manifest: what the generator wrote, and so what the test expects."""
 
+import json
 import signal
+import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
@@ -11,7 +13,7 @@ from typing import Any
 from kafka.protocol.admin import CreateTopicsRequest, DeleteTopicsRequest, IncrementalAlterConfigsRequest
 
 from archives.client import Client
-from launcher import Cluster, Node, until
+from launcher import TIMEOUT_S, Cluster, Node, environment, until
 
 TOPIC, BROKER, CLIENT_METRICS, GROUP = 2, 4, 16, 32
 # Stands for the archive's folder in a node's settings.
@@ -106,6 +108,20 @@ class Site:
         """Runs a command whose arguments have no spaces, and returns its JSON output."""
         return self.cluster.goatq(*line.split())
 
+    def attempt(
+        self, line: str, login: dict[str, str] | None = None, wait_s: int = TIMEOUT_S
+    ) -> subprocess.CompletedProcess[str]:
+        """Runs a command that may fail, or that logs in with these client properties."""
+        options = ["-b", self.sasl_address if login else self.cluster.bootstrap, f"--wait={wait_s}", "--json", "--yes"]
+        options += [f"-X{key}={value}" for key, value in (login or {}).items()]
+        command = [self.binary, *line.split(), *options]
+        return subprocess.run(command, env=environment(), capture_output=True, text=True, check=False)
+
+    def goatq_as(self, login: dict[str, str], line: str) -> Any:
+        done = self.attempt(line, login)
+        assert done.returncode == 0, f"goatq {line} failed: {done.stderr}"
+        return json.loads(done.stdout)
+
     def log_dirs(self, node: int) -> list[Path]:
         return [Path(path) for path in str(self.nodes[node].settings["log.dirs"]).split(",")]
 
@@ -119,11 +135,13 @@ class Site:
 
         until("all replicas are in sync", is_in_sync)
 
-    def create_topic(self, name: str, configs: dict[str, str] | None = None, partitions: int = 1) -> None:
-        """Creates a topic on all nodes. Successive partitions have different leaders."""
-        ids = [*self.nodes, *self.nodes]
+    def create_topic(
+        self, name: str, configs: dict[str, str] | None = None, partitions: int = 1, nodes: list[int] | None = None
+    ) -> None:
+        """Creates a topic on these nodes, or on all. Successive partitions have different leaders."""
+        ids = nodes or list(self.nodes)
         first = len(self.manifest.topics)
-        replicas = [ids[(first + index) % len(self.nodes) :][: len(self.nodes)] for index in range(partitions)]
+        replicas = [(ids + ids)[(first + index) % len(ids) :][: len(ids)] for index in range(partitions)]
         topic = {
             "name": name,
             "num_partitions": -1,

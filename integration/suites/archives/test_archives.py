@@ -15,15 +15,21 @@ from archives import files, kills, logs
 from archives.sites import TOPIC, Archive
 from archives.state import (
     access,
+    audit,
     backups,
     configs,
     groups,
+    guardrails,
     mirrors,
     nodes,
     queues,
     records,
     registry,
+    resets,
+    skips,
     sqs_queues,
+    standby,
+    teams,
     tiers,
     transactions,
 )
@@ -67,6 +73,8 @@ def check_whole(archive: Archive) -> None:
     kinds = [transactions, records, configs, access, groups, queues, nodes]
     if site.release >= 3:
         kinds += [sqs_queues, registry]
+    if site.release >= 9:
+        kinds += [teams, guardrails, resets, audit]
     for kind in kinds:
         report(kind.__name__)
         kind.check(site)
@@ -77,6 +85,12 @@ def check_whole(archive: Archive) -> None:
     if archive.source:
         report("mirror")
         mirrors.extend(site, archive.source)
+    if archive.source and site.release >= 9:
+        report("standby and skips")
+        standby.check(site)
+        standby.resume(site, archive.source)
+        # After `tiers`, which claims the store.
+        skips.resume(site)
     report("compare")
     for each in archive.sites:
         for topic in each.manifest.topics:

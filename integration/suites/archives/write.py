@@ -12,15 +12,21 @@ from archives.settings import node_settings
 from archives.sites import Archive, Manifest, Site
 from archives.state import (
     access,
+    audit,
     backups,
     configs,
     groups,
+    guardrails,
     mirrors,
     nodes,
     queues,
     records,
     registry,
+    resets,
+    skips,
     sqs_queues,
+    standby,
+    teams,
     tiers,
     transactions,
 )
@@ -36,6 +42,10 @@ def write_early(site: Site, source: Site | None) -> None:
     if site.release >= 3:
         sqs_queues.write(site)
         registry.write(site)
+    if source and site.release >= 9:
+        for kind in teams, guardrails, audit, skips:
+            kind.write(site)
+        standby.write(site, source)
     if site.release >= 2:
         backups.write(site)
 
@@ -46,6 +56,9 @@ def write_late(site: Site, source: Site | None) -> None:
     if site.release >= 3:
         sqs_queues.write_late(site)
         registry.write_late(site)
+    if site.release >= 9:
+        for kind in teams, guardrails, resets, audit:
+            kind.write_late(site)
     if source:
         tiers.write_late(site)
         mirrors.extend(site, source)
@@ -76,6 +89,8 @@ def main(release: int, binary: str) -> None:
         return Site(folder, name, release, Manifest(node_settings(release, name, size)), binary)
 
     archive = Archive(new_site("node", 3), new_site("source", 1) if release >= 2 else None)
+    if release >= 9:
+        teams.write_bearer_token(archive.main)
     with ExitStack() as running:
         for site in archive.sites:
             running.enter_context(site.closing())
@@ -90,6 +105,9 @@ def main(release: int, binary: str) -> None:
     nodes.assert_reached(archive.main)
     if archive.source:
         mirrors.assert_reached(archive.main)
+    if release >= 9:
+        skips.assert_reached(archive.main)
+        standby.assert_reached(archive.main)
     path = files.pack(archive)
     report(f"wrote {path}, {path.stat().st_size} bytes")
     shutil.rmtree(folder)

@@ -26,6 +26,8 @@ public class Applications {
         var bytes = new ByteArrayDeserializer();
         switch (arguments[0]) {
             case "token" -> {
+                System.setProperty("org.apache.kafka.sasl.oauthbearer.allowed.urls",
+                        (String) config.getOrDefault("sasl.oauthbearer.token.endpoint.url", ""));
                 try (var admin = Admin.create(config)) {
                     var token = admin.createDelegationToken().delegationToken().get();
                     System.out.println(token.tokenInfo().tokenId() + " " + Base64.getEncoder().encodeToString(token.hmac()));

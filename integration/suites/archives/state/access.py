@@ -1,6 +1,5 @@
 """ACLs, SCRAM users, deleted users and delegation tokens."""
 
-import json
 import subprocess
 
 from confluent_kafka import KafkaError, Producer
@@ -15,7 +14,7 @@ from kafka.protocol.admin import (
 from archives.settings import ADMIN, ADMIN_PASSWORD
 from archives.sites import TOPIC, Site
 from archives.state import java
-from launcher import TIMEOUT_S, environment, until
+from launcher import TIMEOUT_S, until
 
 SHA_256, SHA_512 = "SCRAM-SHA-256", "SCRAM-SHA-512"
 ANY, LITERAL, PREFIXED = 1, 3, 4
@@ -115,9 +114,23 @@ def topics_of_ada(site: Site) -> list[str]:
     return sorted(name for name in site.manifest.topics if name == "orders" or name[0] == "p" and name != "payments")
 
 
+def create_token(site: Site, owner: dict[str, str]) -> list[str]:
+    """Returns the id and the HMAC of a new delegation token."""
+    command = java.command(site.folder, "token", site.sasl_address, owner)
+    return subprocess.check_output(command, text=True).split()[-2:]
+
+
+def token_login(token: str, hmac: str) -> dict[str, str]:
+    return login(token, SHA_256, hmac, "tokenauth=true")
+
+
+def topics_of_token(site: Site, token: str, hmac: str) -> list[str]:
+    """kafka-python cannot log in with a token."""
+    return [it["name"] for it in site.goatq_as(token_login(token, hmac), "topic list")]
+
+
 def write_token(site: Site) -> None:
-    command = java.command(site.folder, "token", site.sasl_address, login("ada", SHA_256, "ada-password"))
-    site.facts.setdefault("tokens", []).append(subprocess.check_output(command, text=True).split()[-2:])
+    site.facts.setdefault("tokens", []).append(create_token(site, login("ada", SHA_256, "ada-password")))
 
 
 def write(site: Site) -> None:
@@ -179,10 +192,6 @@ def check(site: Site) -> None:
         assert name != f"ada {SHA_256}" or visible == topics_of_ada(site)
     for name, password in site.facts["former logins"].items():
         check_refused(site, name, password)
-    # A token has the rights of its owner. kafka-python cannot log in with one.
+    # A token has the rights of its owner.
     for token, hmac in site.facts.get("tokens", []):
-        options = [f"-X{key}={value}" for key, value in login(token, SHA_256, hmac, "tokenauth=true").items()]
-        command = [site.binary, "topic", "list", "--json", "-b", site.sasl_address, *options]
-        assert [it["name"] for it in json.loads(subprocess.check_output(command, env=environment()))] == topics_of_ada(
-            site
-        )
+        assert topics_of_token(site, token, hmac) == topics_of_ada(site)

@@ -5,7 +5,7 @@ from dataclasses import asdict
 from archives import logs
 from archives.settings import node_settings
 from archives.sites import Manifest, Partition, Site
-from archives.state import access, configs, groups, queues, registry, sqs_queues
+from archives.state import access, configs, groups, guardrails, nodes, queues, registry, sqs_queues, standby, teams
 
 
 def location(site: Site) -> str:
@@ -50,3 +50,10 @@ def check_restore(site: Site) -> None:
             registry.check(restored)
         if site.release >= 4:
             sqs_queues.check_queue(restored, "sqs-steps.fifo")
+        if site.release >= 9:
+            teams.check_roles(restored)
+            guardrails.check_rules(restored)
+            nodes.check_retention(restored)
+            queues.end_pause(restored)
+            for group in "halted", standby.SHARED:
+                queues.check_deliveries(restored, group)

@@ -59,9 +59,10 @@ def write(site: Site) -> None:
     del site.manifest.offsets["billing"]["orders/2"]
 
 
-def join_classic(site: Site) -> None:
-    to = site.client.coordinator(CLASSIC)
-    member = {"group_id": CLASSIC, "member_id": "", "group_instance_id": "static-1"}
+def join(site: Site, group: str) -> dict[str, Any]:
+    """Returns the fields that name the only member of a classic group."""
+    to = site.client.coordinator(group)
+    member = {"group_id": group, "member_id": "", "group_instance_id": "static-1"}
     protocols = [{"name": "range", "metadata": SUBSCRIPTION}]
     timeouts = {"session_timeout_ms": 1_800_000, "rebalance_timeout_ms": 60_000}
     joined = site.client.call(
@@ -70,7 +71,11 @@ def join_classic(site: Site) -> None:
     member |= {"member_id": joined["member_id"], "generation_id": joined["generation_id"]}
     assignments = [{"member_id": joined["member_id"], "assignment": ASSIGNMENT}]
     site.client.call(SyncGroupRequest, 3, to, assignments=assignments, **member)
-    site.facts["classic member"] = member
+    return member
+
+
+def join_classic(site: Site) -> None:
+    site.facts["classic member"] = join(site, CLASSIC)
     commit_as_member(site, 5)
 
 

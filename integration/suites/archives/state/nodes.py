@@ -5,6 +5,7 @@ import signal
 import time
 
 from archives import logs
+from archives.settings import RETENTION_BYTES
 from archives.sites import BROKER, GROUP, TOPIC, Site
 from archives.state import configs
 from launcher import until
@@ -33,9 +34,13 @@ def restart(site: Site) -> None:
     """Stops all nodes cleanly, and starts them with files that disagree on the minimum ISR.
 
     Release 0.7 has stored 2, which must hold. For earlier ones, the migration must choose it as the safest value.
+    From release 0.9, they also disagree on the retention. Each has less than the stored value, which must hold.
     """
     for name, value in zip("123", "321" if site.release >= 7 else "121", strict=True):
         site.manifest.settings[name][MINIMUM] = value
+    if site.release >= 9:
+        for number in site.nodes:
+            site.manifest.settings[str(number)]["log.retention.bytes"] = str(RETENTION_BYTES >> number)
     site.apply_settings()
     for number, node in site.nodes.items():
         node.stop()
@@ -95,10 +100,27 @@ def assert_reached(site: Site) -> None:
     assert bool(site.files(3, ".goatq-external-journal")) == (site.release >= 4)
 
 
+def in_effect(site: Site, node: int, topic: str, key: str) -> str:
+    [result] = configs.describe(site, node, [f"{TOPIC}/{topic}"])
+    [value] = [it["value"] for it in result["configs"] if it["name"] == key]
+    return str(value)
+
+
+def check_retention(site: Site) -> None:
+    """The brokers share a limit, which does not apply to dead letters."""
+    for node in site.nodes:
+        assert in_effect(site, node, "orders", "retention.bytes") == str(RETENTION_BYTES)
+        assert in_effect(site, node, "dlq.jobs", "retention.bytes") == "-1"
+
+
 def check(site: Site) -> None:
     for node in site.nodes:
-        [result] = configs.describe(site, node, [f"{TOPIC}/orders"])
-        assert [it["value"] for it in result["configs"] if it["name"] == MINIMUM] == ["2"]
+        assert in_effect(site, node, "orders", MINIMUM) == "2"
+        if site.release >= 9:
+            # The stored setting says that no file has one.
+            assert in_effect(site, node, "orders", "durability") == "fsync-majority"
+    if site.release >= 9:
+        check_retention(site)
 
 
 def check_undamaged(site: Site) -> None:

@@ -1,4 +1,4 @@
-"""Acknowledgements of a plain share group, and queues with waiting, finished, delayed, held and dead jobs."""
+"""Acknowledgements of a plain share group, and queues with waiting, finished, delayed, held, paused and dead jobs."""
 
 from contextlib import closing
 
@@ -82,6 +82,15 @@ def write_kept(site: Site) -> None:
     site.facts["deliveries"]["kept"] = {"released": 2, "waiting": 1}
 
 
+def write_paused(site: Site) -> None:
+    create(site, "halted", "--no-dead-letters")
+    send_and_work(site, "halted", "finished")
+    site.goatq("queue pause halted")
+    site.manifest.configs[f"{GROUP}/halted"]["queue.paused"] = "true"
+    logs.append(site, "halted", logs.values("waiting"))
+    site.facts["deliveries"]["halted"] = {"waiting": 1}
+
+
 def write(site: Site) -> None:
     site.facts["deliveries"] = {}
     site.create_topic("shared")
@@ -92,6 +101,8 @@ def write(site: Site) -> None:
         create(site, "held", f"--no-dead-letters --ordering=key --lock-duration={lock_s(site)}s")
     if site.release >= 3:
         write_kept(site)
+    if site.release >= 9:
+        write_paused(site)
 
 
 def write_late(site: Site) -> None:
@@ -125,7 +136,24 @@ def check_deliveries(site: Site, group: str) -> None:
     assert sorted((it.value, it.count) for it in deliveries) == sorted(expected.items())
 
 
+def end_pause(site: Site) -> None:
+    """Resumes the paused queue, whose job a worker has not got meanwhile."""
+    with closing(worker(site, "halted")) as consumer:
+
+        def has_joined() -> bool:
+            assert not consumer.poll()
+            return bool(site.goatq("queue describe halted")["consumers"])
+
+        until("the worker has joined", has_joined)
+        assert not [job for _ in range(4) for job in consumer.poll()]
+    paused = site.goatq("queue describe halted")
+    assert (paused["paused"], paused["depth"], paused["in_flight"]) == (True, 1, 0)
+    site.goatq("queue resume halted")
+
+
 def check(site: Site) -> None:
+    if site.release >= 9:
+        end_pause(site)
     for group in site.facts["deliveries"]:
         check_deliveries(site, group)
     if site.release >= 2:

@@ -1,20 +1,32 @@
 """A tiered topic whose older records are only in the store, and recoverable and undeleted topics."""
 
 from dataclasses import asdict
+from itertools import batched
+
+from kafka.protocol.consumer import ListOffsetsRequest
 
 from archives import logs
-from archives.sites import BROKER, CENTURY_MS, TOPIC, Partition, Site
+from archives.sites import BROKER, CENTURY_MS, TOPIC, Partition, Record, Site
 from archives.state import groups, transactions
 from launcher import until
 
 # Each batch gets a segment.
 TIERED = {"remote.storage.enable": "true", "local.retention.bytes": "0", "segment.ms": "1000"}
 RECOVERABLE = "gone", "gone-tiered"
+LATEST_TIERED_TIMESTAMP = -5
+
+
+def last_tiered_offset(site: Site, topic: str) -> int:
+    topics = [{"name": topic, "partitions": [{"partition_index": 0, "timestamp": LATEST_TIERED_TIMESTAMP}]}]
+    response = site.client.call(ListOffsetsRequest, 9, site.client.leader(topic), replica_id=-1, topics=topics)
+    return int(response["topics"][0]["partitions"][0]["offset"])
 
 
 def wait_until_remote(site: Site, topic: str, before: int) -> None:
+    nodes = site.manifest.topics[topic][0].replicas
+
     def is_remote() -> bool:
-        return all(min(int(it.stem) for it in site.files(node, f"{topic}-0/*.log")) >= before for node in site.nodes)
+        return all(min(int(it.stem) for it in site.files(node, f"{topic}-0/*.log")) >= before for node in nodes)
 
     until(f"only the store has {topic} before offset {before}", is_remote, (ValueError,))
 
@@ -61,8 +73,16 @@ def write_late(site: Site) -> None:
     extend(site, "events", 2, logs.FUTURE_MS)
 
 
+def batch_bytes(records: list[Record]) -> int:
+    """Returns the size of the uncompressed batches in which `logs.fill` has written these records."""
+    return sum(len(logs.encode(list(batch), logs.Producer())) for batch in batched(records, 5, strict=True))
+
+
 def resume(site: Site) -> None:
     assert sorted(it["name"] for it in site.goatq("topic undelete")) == sorted(RECOVERABLE)
+    if site.release >= 9:
+        sizes = {it["name"]: it["bytes"] for it in site.goatq("topic undelete")}
+        assert sizes["gone"] == batch_bytes(site.facts["recoverable"]["gone"]["records"])
     for topic, partition in site.facts["recoverable"].items():
         site.goatq(f"topic undelete {topic}")
         site.manifest.topics[topic] = [Partition(**partition)]
