@@ -31,7 +31,7 @@ def suites() -> set[str]:
 
 def required_commands() -> list[str]:
     rows = find(r"\brow\(\s*(\d+),", "integration/rust/nodes/src/faults/rows.rs")
-    kinds = find(r'=> Some\("--([\w-]+)"\)', "integration/sim/src/main.rs")
+    kinds = find(r'=> Some\("--([\w-]+)"\)', "integration/sim/src/bin/goatq-sim/mode.rs")
     return [
         *(f"integration/run {suite}" for suite in suites()),
         *(f"helm/tests/check {file.stem.removeprefix('test_')}" for file in ROOT.glob("helm/tests/test_*.py")),

@@ -18,10 +18,15 @@ use goatq_sim::operator::SCRIPT_COUNT;
 use goatq_sim::simulation::{Options, run_overlapping_switches};
 
 /// Runs the simulator at the lowest priority. It keeps every core busy, while other tests have real timeouts.
-fn simulator(arguments: &[&str]) -> String {
+fn output_of(arguments: &[&str]) -> Output {
     let mut command = Command::new("nice");
     command.args(["-n", "19", env!("CARGO_BIN_EXE_goatq-sim")]).args(arguments);
-    let output = command.output().expect("the simulator starts");
+    command.output().expect("the simulator starts")
+}
+
+/// Returns what a command prints. It must succeed.
+fn simulator(arguments: &[&str]) -> String {
+    let output = output_of(arguments);
     let text = String::from_utf8_lossy(&output.stdout);
     println!("{text}");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
@@ -77,6 +82,22 @@ fn a_crash_or_another_violation_does_not_count_as_finding_a_defect() {
     assert!(!is_found(failed, "record lost\nVIOLATION liveness: timed out"));
     assert!(!is_found(panicked, "VIOLATION record lost"));
     assert!(!is_found(killed, ""));
+}
+
+#[test]
+fn a_seed_that_exceeds_its_time_limit_fails_each_command_and_is_named() {
+    let cases: [(&[&str], &str); 4] = [
+        (&["run", "--queue", "--seeds", "1"], "replay 7 --queue\n"),
+        (&["soak", "--jobs", "1"], "replay 7\n"),
+        (&["meta", "--seeds", "1"], "replay 7\n"),
+        (&["hunt", "ack-before-sync"], "replay 7 --scripted --defect ack-before-sync\n"),
+    ];
+    for (command, replay) in cases {
+        let output = output_of(&[command, &["--first", "7", "--time-limit", "0"]].concat());
+        let text = String::from_utf8_lossy(&output.stdout);
+        assert_eq!(output.status.code(), Some(1), "{text}");
+        assert!(text.contains("seed 7: killed, because it hung") && text.contains(replay), "{text}");
+    }
 }
 
 #[test]

@@ -1,13 +1,13 @@
 //! `goatq-sim`: runs deterministic simulations, each in its own process.
 
-use std::io::IsTerminal;
-use std::process::{Command, ExitCode, Output, Stdio};
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::mpsc::{self, Receiver, TryRecvError};
-use std::time::Duration;
+mod child;
+mod mode;
 
-use anyhow::Context;
-use clap::{Args, Parser, Subcommand, ValueEnum};
+use std::io::IsTerminal;
+use std::process::ExitCode;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use clap::{Args, Parser, Subcommand};
 use goatq_sim::cases::Cases;
 use goatq_sim::defect::Defect;
 use goatq_sim::hunt::expected_violation;
@@ -24,16 +24,12 @@ use goatq_sim::simulation::{
 use parking_lot::Mutex;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
-use rustix::process::{Pid, Resource, Rlimit, Signal, kill_process, prlimit};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer};
 
-/// CPU time limit per simulation. Most take a second or two, or ten times that in a debug build. A livelocked run is
-/// killed and counts as a failure.
-const CPU_LIMIT_SECONDS: u64 = 300;
-/// The same for a deadlocked run, which takes no CPU time.
-const TIME_LIMIT: Duration = Duration::from_secs(3 * CPU_LIMIT_SECONDS);
+use crate::child::{Child, was_killed};
+use crate::mode::Mode;
 
 /// Run whole nodes in a deterministic simulation.
 #[derive(Parser)]
@@ -86,78 +82,10 @@ struct Cli {
     /// Run this script at default timeouts. The seed varies its timing.
     #[arg(long, global = true)]
     scenario: Option<Scenario>,
-}
-
-/// The kind of simulation.
-#[derive(Clone, Copy)]
-enum Mode {
-    Faults,
-    Operator,
-    Mirror,
-    Tiered,
-    Queue,
-    Backup,
-    Lasting,
-    Combined,
-    Majority,
-    Scarce,
-    Busy,
-    Damage,
-    DamageTable,
-    Files,
-    Scripted,
-    Scenario(Scenario),
-}
-
-impl Mode {
-    /// Returns the mode in which a defect shows.
-    fn to_find(defect: Defect) -> Self {
-        match defect.planted() {
-            _ if defect.needs_operator() => Self::Operator,
-            Some(planted) if planted.forgets_queue_locks() => Self::Queue,
-            Some(planted) if planted.omits_deleted_records() || planted.hides_lagging_followers() => Self::Scripted,
-            Some(planted) if planted.acknowledges_alone() => Self::Scenario(Scenario::ShortCuts),
-            Some(planted) if planted.cleans_up_foreign_objects() => Self::Combined,
-            Some(planted) if planted.shares_follower_budget() => Self::Scarce,
-            Some(planted) if planted.skips_missing_head() => Self::Damage,
-            Some(planted) if planted.cuts_overlapping_segments() => Self::Files,
-            _ if matches!(defect.name(), "isr-without-epoch" | "ack-before-sync") => Self::Scripted,
-            _ if defect.needs_majority() => Self::Scripted,
-            _ if defect.needs_racing_reads() => Self::Combined,
-            _ if defect.needs_overload() => Self::Busy,
-            _ if defect.needs_tiering() => Self::Tiered,
-            _ if defect.needs_lasting_fault() => Self::Lasting,
-            _ => Self::Faults,
-        }
-    }
-
-    /// Returns the argument that selects this mode.
-    fn argument(self) -> Option<String> {
-        match self {
-            Self::Scenario(scenario) => scenario.to_possible_value().map(|it| format!("--scenario={}", it.get_name())),
-            _ => self.flag().map(str::to_owned),
-        }
-    }
-
-    fn flag(self) -> Option<&'static str> {
-        match self {
-            Self::Faults | Self::Scenario(_) => None,
-            Self::Operator => Some("--operator"),
-            Self::Mirror => Some("--mirror"),
-            Self::Tiered => Some("--tiered"),
-            Self::Queue => Some("--queue"),
-            Self::Backup => Some("--backup"),
-            Self::Lasting => Some("--lasting"),
-            Self::Combined => Some("--combined"),
-            Self::Majority => Some("--majority"),
-            Self::Scarce => Some("--scarce"),
-            Self::Busy => Some("--busy"),
-            Self::Damage => Some("--damage"),
-            Self::DamageTable => Some("--damage-table"),
-            Self::Files => Some("--files"),
-            Self::Scripted => Some("--scripted"),
-        }
-    }
+    /// Fail a seed after this much CPU time, or three times as much real time. `replay` has no limit.
+    // Most seeds take a second or two, or ten times that in a debug build.
+    #[arg(long, global = true, value_name = "SECONDS", default_value_t = 300)]
+    time_limit: u64,
 }
 
 #[derive(Subcommand)]
@@ -231,6 +159,7 @@ fn main() -> anyhow::Result<ExitCode> {
         files,
         scripted,
         scenario,
+        time_limit,
     } = Cli::parse();
     let modes = [
         (operator, Mode::Operator),
@@ -253,12 +182,15 @@ fn main() -> anyhow::Result<ExitCode> {
     let mode = chosen.next().unwrap_or(Mode::Faults);
     anyhow::ensure!(chosen.next().is_none(), "give at most one kind of simulation");
     let totals = Mutex::default();
-    let run_once = |seed| run_once(seed, mode, &totals);
-    let run_twice = |seed| run_twice(seed, mode);
+    let child = Child { mode, cpu_limit_seconds: time_limit };
+    let run_once = |seed| run_once(seed, child, &totals);
+    let run_twice = |seed| run_twice(seed, child);
     let has_totals = matches!(command, Task::Run(_) | Task::Soak { .. });
     let passed = match command {
         Task::Replay { seed, loud, defect } => return Ok(replay(seed, mode, Options { loud, defect })),
-        Task::Hunt { defect, within, first } => hunt(defect, first, within)?,
+        Task::Hunt { defect, within, first } => {
+            hunt(defect, Child { mode: Mode::to_find(defect), ..child }, first, within)?
+        }
         Task::Run(SeedArgs { seeds, first, jobs }) => run_seeds(first, seeds, jobs, OnFailure::Continue, run_once)?,
         Task::Soak { first, jobs } => run_seeds(first, u64::MAX - first, jobs, OnFailure::Stop, run_once)?,
         Task::Meta(SeedArgs { seeds, first, jobs }) => run_seeds(first, seeds, jobs, OnFailure::Continue, run_twice)?,
@@ -330,8 +262,8 @@ struct Totals {
 }
 
 /// Runs one simulation in a child process, and adds its counts to `totals`.
-fn run_once(seed: u64, mode: Mode, totals: &Mutex<Totals>) -> anyhow::Result<bool> {
-    let output = child(seed, mode, None)?;
+fn run_once(seed: u64, child: Child, totals: &Mutex<Totals>) -> anyhow::Result<bool> {
+    let output = child.run(seed, None)?;
     let text = String::from_utf8_lossy(&output.stdout);
     for line in text.lines() {
         let mut totals = totals.lock();
@@ -343,14 +275,17 @@ fn run_once(seed: u64, mode: Mode, totals: &Mutex<Totals>) -> anyhow::Result<boo
         return Ok(true);
     }
     print!("{}\n{}", text, String::from_utf8_lossy(&output.stderr));
-    let flag = mode.argument().unwrap_or_default();
-    println!("seed {seed}: {}. To run it again: goatq-sim replay {seed} {flag}", output.status);
+    child.print_failure(seed, None, &output);
     Ok(false)
 }
 
-fn run_twice(seed: u64, mode: Mode) -> anyhow::Result<bool> {
-    let (first, second) = (child(seed, mode, None)?, child(seed, mode, None)?);
-    let same = first == second;
+fn run_twice(seed: u64, child: Child) -> anyhow::Result<bool> {
+    let first = child.run(seed, None)?;
+    if was_killed(&first) {
+        child.print_failure(seed, None, &first);
+        return Ok(false);
+    }
+    let same = first == child.run(seed, None)?;
     let line = String::from_utf8_lossy(&first.stdout);
     print!(
         "{}: {}",
@@ -362,13 +297,16 @@ fn run_twice(seed: u64, mode: Mode) -> anyhow::Result<bool> {
 }
 
 /// Returns whether a seed reports the expected violation with the defect, and passes without it.
-fn hunt(defect: Defect, first: u64, within: u64) -> anyhow::Result<bool> {
+fn hunt(defect: Defect, child: Child, first: u64, within: u64) -> anyhow::Result<bool> {
     for seed in (first..).zip(0..within).map(|(seed, _)| seed) {
-        let mode = Mode::to_find(defect);
-        let output = child(seed, mode, Some(defect))?;
+        let output = child.run(seed, Some(defect))?;
+        if was_killed(&output) {
+            child.print_failure(seed, Some(defect), &output);
+            return Ok(false);
+        }
         if let Some(violation) = expected_violation(defect, &output) {
             println!("{}: found with seed {seed}: {violation}\nWithout the defect:", defect.name());
-            return run_once(seed, mode, &Mutex::default());
+            return run_once(seed, child, &Mutex::default());
         }
         if !output.status.success() {
             let text = String::from_utf8_lossy(&output.stdout);
@@ -379,39 +317,6 @@ fn hunt(defect: Defect, first: u64, within: u64) -> anyhow::Result<bool> {
     }
     println!("{}: not found in {within} simulations", defect.name());
     Ok(false)
-}
-
-#[expect(clippy::disallowed_methods, reason = "the thread watches a simulation from outside")]
-fn child(seed: u64, mode: Mode, defect: Option<Defect>) -> anyhow::Result<Output> {
-    let mut command = Command::new(std::env::current_exe()?);
-    command.arg("replay").arg(seed.to_string()).args(mode.argument());
-    if let Some(defect) = defect {
-        command.args(["--defect", defect.name()]);
-    }
-    command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let process = command.spawn().context("failed to spawn the simulation process")?;
-    let limit = Rlimit { current: Some(CPU_LIMIT_SECONDS), maximum: Some(CPU_LIMIT_SECONDS) };
-    let pid = Pid::from_child(&process);
-    // Ignore errors: the process may have exited already.
-    let _ = prlimit(Some(pid), Resource::Cpu, limit);
-    let (_running, ended) = mpsc::channel::<()>();
-    std::thread::spawn(move || {
-        if exceeds_time_limit(&ended) {
-            eprintln!("seed {seed} has not ended after {TIME_LIMIT:?}");
-            let _ = kill_process(pid, Signal::KILL);
-        }
-    });
-    process.wait_with_output().context("failed to wait for the simulation process")
-}
-
-/// Waits until the sender is dropped or the limit has passed. It counts sleeps, because the simulator replaces this
-/// program's clock with one that stands still. A wait with a deadline would spin and never end.
-#[expect(clippy::disallowed_methods, reason = "waits outside the simulation")]
-fn exceeds_time_limit(ended: &Receiver<()>) -> bool {
-    (0..TIME_LIMIT.as_secs()).all(|_| {
-        std::thread::sleep(Duration::from_secs(1));
-        ended.try_recv() == Err(TryRecvError::Empty)
-    })
 }
 
 /// Whether to start more simulations after one fails.
