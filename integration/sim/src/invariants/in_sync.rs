@@ -1,5 +1,6 @@
 //! Every ISR and ELR member has all committed records on its disk. Those that `fsync-majority` has committed may be
-//! only in its memory, and it may lack them while the metadata marks it as crashed.
+//! only in its memory, and it may lack them while the metadata marks it as crashed. The same holds for records that
+//! injected damage has removed: a marked replica copies those before it leads, and not when it starts.
 //!
 //! The committed offset is the highest high watermark ever seen on any node. Membership comes from the newest metadata
 //! ever seen, because a node that was offline has a stale view.
@@ -106,6 +107,9 @@ impl Invariant for IsrHasCommitted {
                 }
                 let marks = Marks::of(&self.newest, key);
                 let has_crashed = marks.is_crashed(view.id) && !partition.is_leader();
+                if has_crashed && view.has_damage {
+                    continue;
+                }
                 self.committed[&key].check(&partition, has_crashed).map_err(|problem| {
                     format!(
                         "ISR or ELR member lacks committed records: {partition:?} on node {} {problem}; metadata at \
