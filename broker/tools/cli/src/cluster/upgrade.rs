@@ -15,7 +15,7 @@ use goatq_admin::Admin;
 use goatq_admin::acls::{Acl, AclFilter};
 
 /// What clients and operators notice of each level.
-const CHANGES: [(Gate, &str); 5] = [
+const CHANGES: [(Gate, &str); 6] = [
     (
         Gate::DerivedDefaults,
         "With three or more replicas, an unset min.insync.replicas becomes 2, and so does a minimum of 1 on an internal \
@@ -37,6 +37,11 @@ const CHANGES: [(Gate, &str); 5] = [
         "A consumer that sets client.rack reads from a replica in that rack, unless replica.selector.class is \
          org.apache.kafka.common.replica.LeaderSelector. Quotas apply per broker, so a consumer that then reads from \
          fewer brokers may get less.",
+    ),
+    (
+        Gate::AuditTrail,
+        "With an authorizer, the nodes store their changes in the topic __goatq_audit. By default it takes up to 1 GiB \
+         on each replica.",
     ),
 ];
 
