@@ -3,18 +3,18 @@
 const BROKER_COUNT: &str = "the number of brokers, up to 3";
 const MIN_ISR: &str = "2, or 1 with a replication factor of 1";
 const FIRST_MECHANISM: &str = "GSSAPI if it is enabled, or else the first enabled mechanism";
+const DURABILITY: &str =
+    "fsync-majority where that raises no minimum ISR and no unclean election can happen, or else fsync";
 
 const DEFAULTS: &[(&str, &str)] = &[
     ("advertised.listeners", "the addresses in listeners"),
     ("auto.create.topics.enable", "true if all client listeners are on loopback, or else false"),
     ("broker.id", "the value of node.id"),
     ("default.replication.factor", BROKER_COUNT),
+    ("durability", DURABILITY),
     ("log.cleaner.dedupe.buffer.size", "a sixteenth of the memory, from 32 to 128 MiB"),
     ("log.dirs", "the value of log.dir, which defaults to goatq-data in the working directory"),
-    (
-        "log.durability",
-        "fsync-majority where that raises no minimum ISR and no unclean election can happen, or else fsync",
-    ),
+    ("log.durability", DURABILITY),
     (
         "log.group.commit.interval.us",
         "chosen for each round: 0 on an idle node, 1000 while small appends keep arriving",
@@ -35,6 +35,7 @@ const DEFAULTS: &[(&str, &str)] = &[
     ("remote.log.cache.bytes", "a sixteenth of the memory, from 32 MiB to 1 GiB"),
     ("remote.log.storage.system.enable", "true if remote.log.storage.url is set, or else false"),
     ("replica.fetch.max.bytes", "an equal share of the response if memory allows, and at least 1 MiB"),
+    ("replica.selector.class", "RackAwareReplicaSelector from format level 6, or else LeaderSelector"),
     ("sasl.mechanism.controller.protocol", FIRST_MECHANISM),
     ("sasl.mechanism.inter.broker.protocol", FIRST_MECHANISM),
     ("security.inter.broker.protocol", "PLAINTEXT if a listener uses it, or else the protocol of the first listener"),
@@ -54,7 +55,7 @@ mod tests {
     use super::*;
     use crate::machine::Machine;
     use crate::settings::{Entry, Origin};
-    use crate::table::{broker_key, broker_keys};
+    use crate::table::{broker_key, broker_keys, topic_key};
     use crate::{LiveConfig, Settings};
 
     #[test]
@@ -71,6 +72,6 @@ mod tests {
         for key in broker_keys().filter(|key| live.settings().default_of(key.name) != key.default) {
             assert!(automatic_default(key.name).is_some(), "{}", key.name);
         }
-        assert!(DEFAULTS.iter().all(|(name, _)| broker_key(name).is_some()));
+        assert!(DEFAULTS.iter().all(|(name, _)| broker_key(name).or(topic_key(name)).is_some()));
     }
 }

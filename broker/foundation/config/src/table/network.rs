@@ -19,7 +19,8 @@ keys! { pub(super) KEYS:
     "console.enable" Text Some("auto"), Medium ReadOnly OneOfIgnoringCase(&["auto", "true", "false"]), Honoured
         "Serves the console and its JSON API on http.listener. With auto, only if that is a loopback address.";
     "http.authentication.enable" Boolean Some("false"), Medium ReadOnly Any, Honoured
-        "Requires a login and Describe on the cluster for /metrics. Health probes never need a login.";
+        "Requires a login and Describe on the cluster for /metrics and /metrics/clients. Health probes never need a \
+         login.";
     "http.listener" Text Some("127.0.0.1:9644"), Medium ReadOnly Any, Honoured
         "Address of the HTTP server for the console, /metrics, /healthz, /livez and /readyz. Empty disables it.";
     "http.login.listener.name" Text None, Low ReadOnly Any, Honoured

@@ -63,9 +63,8 @@ keys! { pub(super) KEYS:
     "replica.lag.time.max.ms" Long Some("30000"), High ReadOnly AtLeast(1), Honoured
         "A follower that lags behind its leader by this much time is removed from the ISR.";
     "replica.selector.class" Text None, Medium ReadOnly OneOf(REPLICA_SELECTORS), Honoured
-        "Selects the replica consumers fetch from. RackAwareReplicaSelector, the default from format level 6, picks a \
-         replica in the consumer's rack (client.rack). LeaderSelector picks the leader. Custom classes cannot be \
-         loaded.";
+        "Selects the replica consumers fetch from. RackAwareReplicaSelector picks a replica in the consumer's rack \
+         (client.rack). LeaderSelector picks the leader. Custom classes cannot be loaded.";
     "replica.socket.receive.buffer.bytes" Int Some("65536"), High ReadOnly Any, Inert OWN_SOCKETS;
     "replica.socket.timeout.ms" Int Some("30000"), High ReadOnly Any, Honoured
         "The longest time that a follower waits for a silent leader before it reconnects.";

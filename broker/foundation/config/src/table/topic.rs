@@ -28,8 +28,7 @@ keys! { pub(super) KEYS:
         "Durability of acknowledged records. fsync: records are synced to disk by group commit before they are \
          acknowledged, and survive power loss. fsync-majority: as fsync, but only a majority of the replicas must \
          have synced, so one slow disk delays no commit. page-cache: records survive only a process crash, and \
-         flush.messages and flush.ms apply. Unless it is set here or for the cluster, it is fsync-majority where that \
-         raises no minimum ISR and no unclean election can happen, and otherwise fsync.";
+         flush.messages and flush.ms apply.";
     "errors.deadletterqueue.group.enable" Boolean Some("false"), Medium Cluster Any, Honoured
         "Whether share groups may use the topic as their dead-letter queue. Its retention.ms and retention.bytes then \
          default to -1.";
