@@ -27,6 +27,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use goatq_admin::elections::ElectionType;
 use goatq_storage::io::Disk;
 use goatq_storage::io::sim::SimDisk;
 use rand::rngs::StdRng;
@@ -34,10 +35,12 @@ use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
 use turmoil::Sim;
 
+use super::admin::admin_at;
 use super::invariants::false_alarm::NoFalseAlarm;
 use super::invariants::metadata::SameMetadata;
 use super::invariants::{self, Invariant};
 use super::machine::{ClusterSpec, CrashKind, DiskMode, Machine};
+use super::net::SimNetwork;
 use super::simulation::{
     Options, Report, add_host, is_fully_replicated, new_network, poll_to_completion, running_nodes,
 };
@@ -250,10 +253,29 @@ impl Run {
                 machine[0].state.lock().disk = SimDisk::new(self.rng.random());
                 self.start(&machine);
             }
+            self.accept_reported_losses()?;
             self.expect_healthy("after cluster recover")?;
             return Ok(Some(held));
         }
         Ok(None)
+    }
+
+    /// Runs `cluster unclean --elect` if a node asks for it. A crashed survivor does when no other replica is left.
+    fn accept_reported_losses(&mut self) -> Result<(), String> {
+        let asking = |run: &Self| {
+            let asks = |machine: &&Arc<Machine>| machine.problems().iter().any(|it| it.contains("Too many replicas"));
+            run.machines.iter().find(asks).map(|machine| machine.id)
+        };
+        self.wait_until(HEALTHY_TIMEOUT, |run| run.is_healthy() || asking(run).is_some())?;
+        let Some(node) = asking(self) else { return Ok(()) };
+        self.note("the operator accepts the loss of what only the other disks had");
+        let elected = self.client(async move |_| {
+            let admin = admin_at(Arc::new(SimNetwork), node);
+            let leaderless = admin.leaderless(None).await?;
+            let partitions: Vec<_> = leaderless.iter().map(|it| (it.topic.as_str(), it.partition)).collect();
+            admin.elect_leaders(ElectionType::Unclean, &partitions).await
+        })?;
+        elected.map(drop).map_err(|error| format!("cluster unclean --elect failed: {error}"))
     }
 
     fn acknowledged(&self) -> BTreeSet<Value> {
