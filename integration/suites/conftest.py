@@ -19,7 +19,8 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--kafka", help="schemas: the bootstrap servers of the cluster that holds its topic")
     parser.addoption("--minutes", type=float, default=2, help="busy: the least time under load, for both limits")
     parser.addoption("--upgrade", action="store_true", help="busy: upgrade from GOATQ_OLD, with a rollback")
-    parser.addoption("--durability", choices=["fsync", "fsync-majority"], default="fsync", help="busy: of all topics")
+    durabilities = ["default", "fsync", "fsync-majority"]
+    parser.addoption("--durability", choices=durabilities, default="default", help="busy: of all topics")
     parser.addoption("--seed", type=int, default=0, help="archives: chooses the moments of the kills")
     parser.addoption("--kill-at", help="archives: a pattern of the log line after which the first kill comes")
     parser.addoption("--days", type=int, default=30, help="month: how many days of use")

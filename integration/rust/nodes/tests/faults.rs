@@ -32,7 +32,8 @@ fn main() -> ExitCode {
 fn run() -> anyhow::Result<()> {
     let seconds = &std::env::var("GOATQ_FAULTS").unwrap_or_else(|_| "6".to_owned());
     let rows = std::env::var("GOATQ_ROWS").unwrap_or_else(|_| "1,3,4,7".to_owned());
-    let matrix = goatq_faults(&["run", "--rows", &rows, "--seconds", seconds, "--durability", "fsync", "--jobs", "2"])?;
+    let matrix =
+        goatq_faults(&["run", "--rows", &rows, "--seconds", seconds, "--durability", "default", "--jobs", "2"])?;
     let rounds = std::env::var("GOATQ_POWER_FAILURES").unwrap_or_else(|_| "3".to_owned());
     let held_disk = goatq_faults(&["run", "--rows", "13", "--seconds", "0", "--rounds", &rounds])?;
     let lasting = goatq_faults(&[&["lasting", "--jobs", "1"], &LASTING[..]].concat())?;

@@ -55,7 +55,7 @@ class Testbed:
         is_upgrade: bool = options.getoption("upgrade")
         durability: str = options.getoption("durability")
         check(not (is_kafka and is_upgrade), "--upgrade needs --system goatq")
-        check(not is_kafka or durability == "fsync", "--durability needs --system goatq")
+        check(not is_kafka or durability == "default", "--durability needs --system goatq")
         self.folder = folder
         self.limit = limit
         self.is_kafka = is_kafka
@@ -67,7 +67,8 @@ class Testbed:
             self.cluster = Cluster(folder, SETTINGS | synced, kind=ConfinedKafka, env=env)
         else:
             running.enter_context(Store(folder))
-            self.cluster = Cluster(folder, SETTINGS | GOATQ | {"log.durability": durability}, kind=Confined)
+            chosen = {} if durability == "default" else {"log.durability": durability}
+            self.cluster = Cluster(folder, SETTINGS | GOATQ | chosen, kind=Confined)
         self.volumes = []
         for broker, node in self.cluster.nodes.items():
             assert isinstance(node, Confined)

@@ -60,8 +60,8 @@ struct RunArgs {
     /// Row numbers to run (default: all).
     #[arg(long, value_delimiter = ',')]
     rows: Vec<u8>,
-    /// Values of `log.durability` to test.
-    #[arg(long, value_delimiter = ',', default_value = "fsync,page-cache", value_parser = durability)]
+    /// Values of `log.durability` to test. `default` sets neither that nor a minimum ISR.
+    #[arg(long, value_delimiter = ',', default_value = "default,fsync,page-cache", value_parser = durability)]
     durability: Vec<&'static str>,
     /// Number of rows to run in parallel.
     #[arg(long, default_value_t = 1)]
@@ -80,8 +80,8 @@ struct LastingArgs {
     /// Number of faults to run in parallel.
     #[arg(long, default_value_t = 3)]
     jobs: usize,
-    /// `log.durability`.
-    #[arg(long, default_value = "fsync", value_parser = durability)]
+    /// `log.durability`, or `default`.
+    #[arg(long, default_value = "default", value_parser = durability)]
     durability: &'static str,
     /// Random seed.
     #[arg(long, default_value_t = 1)]
@@ -108,8 +108,8 @@ struct GapArgs {
     /// Number of leaders to shut down cleanly.
     #[arg(long, default_value_t = 50)]
     stops: usize,
-    /// `log.durability`.
-    #[arg(long, default_value = "fsync", value_parser = durability)]
+    /// `log.durability`, or `default`.
+    #[arg(long, default_value = "default", value_parser = durability)]
     durability: &'static str,
     /// File to append measurements to. The summary covers the whole file, so short runs accumulate.
     #[arg(long)]
