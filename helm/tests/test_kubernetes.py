@@ -226,7 +226,7 @@ def test_turn_on_tls_and_sasl_between_nodes() -> None:
 
 
 def test_upgrade_from_the_last_release() -> None:
-    old_chart, old_tag = Path(os.environ["OLD_CHART"]), "20048650"
+    old_chart, old_tag = Path(os.environ["OLD_CHART"]), "0.8.0"
     registry.push_goatq(old_tag, os.environ["GOATQ_OLD"], old_chart)
     with installed_for_production("upgrade", f"--set=image.tag={old_tag}", chart=old_chart) as production:
         release, admin, load = production.release, production.admin, production.load
