@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use goatq_protocol::Uuid;
@@ -222,7 +223,11 @@ impl Injector {
         if !matches!(damage.kind, Kind::Deletion | Kind::ReadError) {
             (content != before).then(|| disk.overwrite(&path, &content))?.ok()?;
         }
-        machine.state.lock().has_damage = true;
+        let mut state = machine.state.lock();
+        state.has_damage = true;
+        if File::SEGMENTS.contains(&damage.file) {
+            Arc::make_mut(&mut state.damaged_logs).insert(key.clone());
+        }
         let Damage { kind, file, .. } = damage;
         Some(format!("damage on {}: {kind:?}.{file:?} near byte {at} of {len} in {}", machine.host, path.display()))
     }

@@ -24,6 +24,7 @@ pub(super) mod tiering;
 pub(super) mod tokens;
 pub mod topics;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -32,6 +33,7 @@ use goatq_node::Node;
 use goatq_partition::Partition;
 
 use goatq_traffic::checks::{Replica, Replicas};
+use goatq_traffic::history::PartitionKey;
 
 /// A running node.
 pub struct NodeView {
@@ -43,6 +45,8 @@ pub struct NodeView {
     pub node: Arc<Node>,
     /// Whether damage was ever injected on its disk.
     pub has_damage: bool,
+    /// The replicas whose segments have had such damage.
+    pub damaged_logs: Arc<BTreeSet<PartitionKey>>,
 }
 
 /// A property that must always hold.

@@ -1,5 +1,6 @@
 //! A simulated machine: a disk, clocks, a network host and the node that runs on it across restarts.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
@@ -18,6 +19,7 @@ use goatq_runtime::telemetry::loggers::Loggers;
 use goatq_runtime::threads::offload::Offload;
 use goatq_runtime::threads::workers::Workers;
 use goatq_storage::io::sim::SimDisk;
+use goatq_traffic::history::PartitionKey;
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -65,6 +67,8 @@ pub(super) struct State {
     pub(super) has_been_full: bool,
     /// Whether a file was ever damaged.
     pub(super) has_damage: bool,
+    /// The replicas whose segments the injector has damaged.
+    pub(super) damaged_logs: Arc<BTreeSet<PartitionKey>>,
     /// Whether the node keeps running on [`SECOND_DATA`] when [`DATA`] fails.
     pub(super) has_second_disk: bool,
     seeds: StdRng,
@@ -83,6 +87,7 @@ impl State {
             disk_status: DiskStatus::Healthy,
             has_been_full: false,
             has_damage: false,
+            damaged_logs: Arc::default(),
             has_second_disk: false,
             seeds,
             incarnation: 0,
@@ -205,6 +210,7 @@ impl Machine {
                 operator: OperatorState { settings, may_refuse: true, ..OperatorState::default() },
                 store: state.store.as_ref().map(FaultyStore::mount),
                 has_damage: state.has_damage,
+                damaged_logs: state.damaged_logs.clone(),
                 ..State::new(disk, StdRng::seed_from_u64(seed))
             }),
             ..*self

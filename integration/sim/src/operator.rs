@@ -266,7 +266,9 @@ impl Run {
             let asks = |machine: &&Arc<Machine>| machine.problems().iter().any(|it| it.contains("Too many replicas"));
             run.machines.iter().find(asks).map(|machine| machine.id)
         };
-        self.wait_until(HEALTHY_TIMEOUT, |run| run.is_healthy() || asking(run).is_some())?;
+        if !self.wait_until(HEALTHY_TIMEOUT, |run| run.is_healthy() || asking(run).is_some())? {
+            return Err(self.unhealthy("after cluster recover"));
+        }
         let Some(node) = asking(self) else { return Ok(()) };
         self.note("the operator accepts the loss of what only the other disks had");
         let elected = self.client(async move |_| {
@@ -357,17 +359,16 @@ impl Run {
     }
 
     fn expect_healthy(&mut self, when: &str) -> Result<(), String> {
-        if self.wait_until_healthy(HEALTHY_TIMEOUT)? {
-            return Ok(());
-        }
+        if self.wait_until_healthy(HEALTHY_TIMEOUT)? { Ok(()) } else { Err(self.unhealthy(when)) }
+    }
+
+    fn unhealthy(&self, when: &str) -> String {
         let state = |machine: &Arc<Machine>| match machine.node() {
             Some((_, node)) => format!("{:?} {:?}", node.controller().status(), node.image().topics.by_name(LOAD)),
             None => format!("{} is down or starting: {:?}", machine.host, machine.refusal()),
         };
-        Err(format!(
-            "liveness: the cluster is not healthy {when}: {:#?}",
-            self.machines.iter().map(state).collect::<Vec<_>>()
-        ))
+        let states: Vec<_> = self.machines.iter().map(state).collect();
+        format!("liveness: the cluster is not healthy {when}: {states:#?}")
     }
 
     /// A cluster counts as healthy once every partition has also acknowledged a new record.

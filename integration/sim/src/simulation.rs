@@ -645,7 +645,9 @@ pub(super) fn new_network(rng: &mut StdRng) -> Sim<'static> {
 pub(super) fn running_nodes(machines: &[Arc<Machine>]) -> Vec<NodeView> {
     let running = machines.iter().filter_map(|machine| {
         let (incarnation, node) = machine.node()?;
-        Some(NodeView { id: machine.id, incarnation, node, has_damage: machine.state.lock().has_damage })
+        let state = machine.state.lock();
+        let damaged_logs = state.damaged_logs.clone();
+        Some(NodeView { id: machine.id, incarnation, node, has_damage: state.has_damage, damaged_logs })
     });
     running.collect()
 }

@@ -107,7 +107,7 @@ impl Invariant for IsrHasCommitted {
                 }
                 let marks = Marks::of(&self.newest, key);
                 let has_crashed = marks.is_crashed(view.id) && !partition.is_leader();
-                if has_crashed && view.has_damage {
+                if has_crashed && view.damaged_logs.contains(&(partition.topic().to_owned(), partition.index())) {
                     continue;
                 }
                 self.committed[&key].check(&partition, has_crashed).map_err(|problem| {

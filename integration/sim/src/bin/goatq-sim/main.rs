@@ -281,11 +281,12 @@ fn run_once(seed: u64, child: Child, totals: &Mutex<Totals>) -> anyhow::Result<b
 
 fn run_twice(seed: u64, child: Child) -> anyhow::Result<bool> {
     let first = child.run(seed, None)?;
-    if was_killed(&first) {
-        child.print_failure(seed, None, &first);
+    let second = if was_killed(&first) { first.clone() } else { child.run(seed, None)? };
+    if was_killed(&second) {
+        child.print_failure(seed, None, &second);
         return Ok(false);
     }
-    let same = first == child.run(seed, None)?;
+    let same = first == second;
     let line = String::from_utf8_lossy(&first.stdout);
     print!(
         "{}: {}",
