@@ -19,6 +19,7 @@ PAST_MS, FUTURE_MS = 1_600_000_000_000, 7_260_000_000_000
 # Successive offsets are this far apart in time, so a topic with ROLLING starts a segment after ten records.
 STEP_MS = 1000
 ROLLING = {"segment.ms": str(10 * STEP_MS - 1)}
+BATCH_RECORDS = 5
 CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
 
 Content = tuple[str | None, str | None, list[list[str]]]
@@ -86,10 +87,10 @@ def append(
 
 
 def fill(site: Site, topic: str, batches: int, index: int = 0, codec: str = "none", since_ms: int = PAST_MS) -> None:
-    """Appends batches of five records, with keys and headers."""
+    """Appends batches of BATCH_RECORDS records, with keys and headers."""
     for _ in range(batches):
         end = site.manifest.topics[topic][index].end
-        names = [f"{topic}-{index}@{offset}" for offset in range(end, end + 5)]
+        names = [f"{topic}-{index}@{offset}" for offset in range(end, end + BATCH_RECORDS)]
         contents = [(name, f"{name} " * 20, [["codec", codec]]) for name in names]
         append(site, topic, contents, index=index, codec=codec, since_ms=since_ms)
 

@@ -75,7 +75,8 @@ def write_late(site: Site) -> None:
 
 def batch_bytes(records: list[Record]) -> int:
     """Returns the size of the uncompressed batches in which `logs.fill` has written these records."""
-    return sum(len(logs.encode(list(batch), logs.Producer())) for batch in batched(records, 5, strict=True))
+    batches = batched(records, logs.BATCH_RECORDS, strict=True)
+    return sum(len(logs.encode(list(batch), logs.Producer())) for batch in batches)
 
 
 def resume(site: Site) -> None:
