@@ -103,3 +103,23 @@ async fn no_value_of_one_broker_deletes_earlier_than_the_stored_one() {
         assert_eq!(other.topic(None).log.retention_ms, expected, "{file:?} {dynamic:?}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_broker_with_its_own_cleanup_policy_deletes_only_what_both_policies_delete() {
+    for (shared, own, compacts, deletes) in [
+        ("delete", "compact", false, false),
+        ("compact", "delete", false, false),
+        ("delete", "compact,delete", false, true),
+        ("compact,delete", "compact", true, false),
+    ] {
+        let settings = [("listeners", "PLAINTEXT://127.0.0.1:0"), ("log.cleanup.policy", shared)];
+        let node = start(&settings, "1", &Arc::new(SimDisk::new(1)), 1).await;
+        let other = LiveConfig::new(Settings::new(None).unwrap(), Machine::default()).unwrap();
+        other.apply_stored(&node.node().image());
+        node.shutdown().await;
+        let broker = [("log.cleanup.policy".to_owned(), own.to_owned())].into();
+        other.apply_usable(Dynamic { broker, ..Dynamic::default() });
+        let policy = other.topic(None).log.cleanup_policy;
+        assert_eq!((policy.compact, policy.delete), (compacts, deletes), "{shared} and {own}");
+    }
+}

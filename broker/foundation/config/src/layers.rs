@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
-use goatq_metadata::decide::settings::RETENTION;
+use goatq_metadata::decide::settings::{RETENTION, Setting};
 
 use super::check::{InvalidValue, list_items};
 use super::key::Key;
@@ -125,17 +125,27 @@ impl<'a> Layers<'a> {
 
     /// Returns whether a value of this broker would delete records earlier than the cluster's shared value does.
     pub(crate) fn deletes_early(&self, name: &str, value: &str) -> bool {
-        let Some(shared) = self.settings.shared_retention.get(name) else { return false };
-        RETENTION.iter().any(|setting| setting.key == name && setting.deletes_earlier(value, shared))
+        self.shared(name).is_some_and(|(setting, shared)| setting.deletes_earlier(value, shared))
     }
 
-    /// Like [`Self::values`], without a config of this broker that would delete records earlier than the others do.
+    fn shared(&self, name: &str) -> Option<(Setting, &'a str)> {
+        let setting = RETENTION.into_iter().find(|setting| setting.key == name)?;
+        Some((setting, self.settings.shared_retention.get(name)?))
+    }
+
+    /// Like [`Self::values`], but with a config of its own, this broker deletes only the records that both that config
+    /// and the cluster's value delete.
     fn topic_values(&self, names: &[&'static str]) -> Vec<Layered<'a>> {
-        let mut found = self.values(names);
-        found.retain(|layered| {
-            layered.source != Source::DynamicBroker || !self.deletes_early(layered.name, layered.value)
-        });
-        found
+        let limit = |own: Layered<'a>| match self.shared(own.name) {
+            Some((setting, shared))
+                if own.source == Source::DynamicBroker && self.deletes_early(own.name, own.value) =>
+            {
+                // `compact` and `delete` each delete records that the other keeps, which leaves the empty policy.
+                setting.deletes_earlier(shared, own.value).then_some(Layered { value: "", ..own })
+            }
+            _ => Some(own),
+        };
+        self.values(names).into_iter().filter_map(limit).collect()
     }
 
     /// Returns the broker values that a topic key inherits when it has no override. See [`Self::synonyms`].

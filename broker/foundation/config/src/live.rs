@@ -180,8 +180,8 @@ impl LiveConfig {
         let layers = Layers { settings: &settings, dynamic: &dynamic };
         for (key, value) in dynamic.broker.iter().filter(|(key, value)| layers.deletes_early(key, value)) {
             tracing::warn!(
-                "this broker's dynamic config {key}={value} has no effect, because it would delete records earlier \
-                 than the cluster's value. Set it for the whole cluster, or for single topics"
+                "this broker's dynamic config {key}={value} differs from the cluster's value, so the broker deletes \
+                 only the records that both delete. Set it for the whole cluster, or for single topics"
             );
         }
         let next = Current::new(settings, dynamic, config);

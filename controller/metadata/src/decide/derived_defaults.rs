@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::configs::config_record;
 use super::features::FeatureRefusal;
-use super::settings::{self, DURABILITY, FileSettings, MIN_ISR, RETENTION, STATE_MIN_ISRS, UNSET};
+use super::settings::{self, DURABILITY, FileSettings, MIN_ISR, RETENTION, STATE_MIN_ISRS, Setting, UNSET};
 use super::{Context, syncs};
 use crate::format::Gate;
 use crate::image::{ConfigResource, MetadataImage};
@@ -57,9 +57,25 @@ fn shared_retention(
                 return Err(FeatureRefusal::RetentionDiffers { key: setting.key.to_owned(), values });
             }
         }
-        records.extend(setting.choose(image, &BTreeSet::new(), files, true).map(|value| setting.store(value)));
+        if let Some(value) = setting.choose(image, &BTreeSet::new(), files, true) {
+            check_broker_configs(image, setting, setting.dynamic(image).unwrap_or(value))?;
+            records.push(setting.store(value));
+        }
     }
     Ok(records)
+}
+
+/// Fails if a broker's dynamic config would no longer apply, because it deletes records that the `shared` value keeps.
+fn check_broker_configs(image: &MetadataImage, setting: Setting, shared: &str) -> Result<(), FeatureRefusal> {
+    for broker in image.brokers.iter().map(|broker| broker.id) {
+        if let Some(own) = image.configs.value(&ConfigResource::broker(broker), setting.key)
+            && setting.deletes_earlier(own, shared)
+        {
+            let key = setting.key.to_owned();
+            return Err(FeatureRefusal::RetentionOverruled { key, shared: shared.into(), broker, own: own.into() });
+        }
+    }
+    Ok(())
 }
 
 /// Returns the internal topics on which goatQ itself wrote a minimum of 1, because they had too few replicas.

@@ -115,6 +115,12 @@ pub enum FeatureRefusal {
         values[0].0, values[0].1, values[1].0, values[1].1
     )]
     RetentionDiffers { key: String, values: [(i32, String); 2] },
+    /// The level would overrule a broker's dynamic config.
+    #[error(
+        "All brokers will share {key}={shared}, so the dynamic config {key}={own} of broker {broker} would no longer \
+         apply. Run `goatq cluster config set {key}={own}`, or `goatq cluster config delete --broker {broker} {key}`."
+    )]
+    RetentionOverruled { key: String, shared: String, broker: i32, own: String },
     /// The level would stop writes.
     #[error(
         "Partition {partition} would get a minimum ISR of {minimum}, but has fewer in-sync replicas. Wait until its \

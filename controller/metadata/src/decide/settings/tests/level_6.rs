@@ -141,6 +141,21 @@ fn retention_is_shared_once_the_brokers_agree() {
 }
 
 #[test]
+fn the_level_overrules_no_dynamic_config_of_a_broker() {
+    for (setting, own) in [(CLEANUP_POLICY, "compact"), (RETENTION_MS, "5000"), (RETENTION_BYTES, "1000000")] {
+        let mut cluster = Cluster::with_files([&[]; 3], &[1, 2, 3]);
+        cluster.set(&ConfigResource::broker(2), setting.key, Some(own));
+        let refusal = cluster.raise().unwrap_err().to_string();
+        assert!(refusal.contains(&format!("{}={own} of broker 2 would no longer apply", setting.key)), "{refusal}");
+        cluster.set(&ConfigResource::all_brokers(), setting.key, Some(own));
+        assert_eq!(cluster.raise(), Ok(()));
+    }
+    let mut cluster = Cluster::with_files([&[]; 3], &[1, 2, 3]);
+    cluster.set(&ConfigResource::broker(2), RETENTION_MS.key, Some("-1"));
+    assert_eq!(cluster.raise(), Ok(()));
+}
+
+#[test]
 fn brokers_without_the_line_replace_the_others_and_delete_nothing() {
     let mut cluster = Cluster::with_files([&[(RETENTION_MS.key, "-1")]; 3], &[1, 2, 3]);
     cluster.raise().unwrap();
