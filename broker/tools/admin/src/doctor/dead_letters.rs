@@ -142,7 +142,8 @@ pub(super) async fn check(admin: &Admin, topics: &[Topic]) -> (Option<Finding>, 
         format!("{bound}{} in {}", tally.pending, tally.topic.name)
     });
     let remedy = "List them with `goatq queue dead-letters QUEUE`, and send them again with `goatq queue redrive QUEUE`. \
-        To give them up, run `goatq topic trim TOPIC --before end`, or set the topic's retention.ms.";
+        If their queue is deleted, read them with `goatq topic consume TOPIC`. To give them up, run \
+        `goatq topic trim TOPIC --before end`, or set the topic's retention.ms.";
     let finding = Finding::new(Severity::Warning, CHECK, "queues have dead letters that were not redriven", remedy);
     (finding.affecting(counts), tallies.iter().flat_map(Tally::notes).collect())
 }

@@ -115,6 +115,8 @@ impl Create {
         let mut progress = Progress::new();
         loop {
             let error = match admin.create_topic(&topic).await {
+                // The broker withholds the sizes from a user without DescribeConfigs.
+                Ok(created) if created.partitions < 0 => return Ok(("created", format!("Created topic {name}."))),
                 Ok(created) => {
                     let partitions = count(created.partitions, "partition");
                     let factor = created.replication_factor;
