@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use goatq_controller::Controller;
 use goatq_metadata::SubmitError;
-use goatq_metadata::decide::settings::{FileSettings, Role, SETTINGS};
+use goatq_metadata::decide::settings::{FileSettings, RETENTION, Role, SETTINGS};
 use goatq_runtime::backoff::ExponentialBackoff;
 use tokio::time::sleep;
 
@@ -80,10 +80,16 @@ impl Reporter {
             };
             let applies = (has_role || self.file.contains_key(key)) && setting.dynamic(&image).is_none();
             (applies && own != stored).then(|| {
+                let is_retention = RETENTION.iter().any(|it| it.key == key);
+                let meanwhile = if is_retention {
+                    " Until then, a value in a broker's file applies on that broker if it deletes no record earlier."
+                } else {
+                    ""
+                };
                 format!(
                     "{key} is {own} on this node, but the cluster keeps it {stored} until every {role} has \
-                     started with the same new value. `goatq cluster doctor` names the nodes that differ, and \
-                     `goatq cluster config set` changes the value at once"
+                     started with the same new value.{meanwhile} `goatq cluster doctor` names the nodes that differ, \
+                     and `goatq cluster config set` changes the value at once"
                 )
             })
         });

@@ -148,6 +148,7 @@ fn acls_grant_and_revoke_access() {
     root.fails("acl delete --principal app", 2, "Delete 6 ACLs?");
     assert_eq!(column(&root.json("acl delete --deny-principal app -y"), "resource_name"), json!(["*"]));
     assert_eq!(app.ok("topic consume app.events -e"), "v\n");
+    assert_eq!(app.ok("topic create app.new"), "Created topic app.new.\n");
 }
 
 #[test]
