@@ -118,7 +118,8 @@ pub enum FeatureRefusal {
     /// The level would overrule a broker's dynamic config.
     #[error(
         "All brokers will share {key}={shared}, so the dynamic config {key}={own} of broker {broker} would no longer \
-         apply. Run `goatq cluster config set {key}={own}`, or `goatq cluster config delete --broker {broker} {key}`."
+         apply. To apply it on every broker, run `goatq cluster config set {key}={own}`. To drop it, run \
+         `goatq cluster config delete --broker {broker} {key}`."
     )]
     RetentionOverruled { key: String, shared: String, broker: i32, own: String },
     /// The level would stop writes.
