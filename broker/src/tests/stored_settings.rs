@@ -114,12 +114,20 @@ async fn a_broker_with_its_own_cleanup_policy_deletes_only_what_both_policies_de
     ] {
         let settings = [("listeners", "PLAINTEXT://127.0.0.1:0"), ("log.cleanup.policy", shared)];
         let node = start(&settings, "1", &Arc::new(SimDisk::new(1)), 1).await;
-        let other = LiveConfig::new(Settings::new(None).unwrap(), Machine::default()).unwrap();
-        other.apply_stored(&node.node().image());
+        let image = node.node().image();
         node.shutdown().await;
-        let broker = [("log.cleanup.policy".to_owned(), own.to_owned())].into();
-        other.apply_usable(Dynamic { broker, ..Dynamic::default() });
-        let policy = other.topic(None).log.cleanup_policy;
-        assert_eq!((policy.compact, policy.delete), (compacts, deletes), "{shared} and {own}");
+        for in_file in [true, false] {
+            let line = Entry { name: "log.cleanup.policy".into(), value: own.into(), origin: Origin::Program };
+            let other = LiveConfig::new(Settings::new(in_file.then_some(line)).unwrap(), Machine::default()).unwrap();
+            other.apply_stored(&image);
+            let broker = (!in_file).then(|| ("log.cleanup.policy".to_owned(), own.to_owned())).into_iter().collect();
+            other.apply_usable(Dynamic { broker, ..Dynamic::default() });
+            let policy = other.topic(None).log.cleanup_policy;
+            assert_eq!(
+                (policy.compact, policy.delete),
+                (compacts, deletes),
+                "{shared} and {own}, in a file: {in_file}"
+            );
+        }
     }
 }

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
-use goatq_metadata::decide::settings::{RETENTION, Setting};
+use goatq_metadata::decide::settings::Setting;
 
 use super::check::{InvalidValue, list_items};
 use super::key::Key;
@@ -123,26 +123,17 @@ impl<'a> Layers<'a> {
         list_items(self.value(name).unwrap_or_default())
     }
 
-    /// Returns whether a value of this broker would delete records earlier than the cluster's shared value does.
-    pub(crate) fn deletes_early(&self, name: &str, value: &str) -> bool {
-        self.shared(name).is_some_and(|(setting, shared)| setting.deletes_earlier(value, shared))
-    }
-
-    fn shared(&self, name: &str) -> Option<(Setting, &'a str)> {
-        let setting = RETENTION.into_iter().find(|setting| setting.key == name)?;
-        Some((setting, self.settings.shared_retention.get(name)?))
+    /// Returns what replaces a value of this broker that would delete records earlier than the cluster's value does.
+    pub(crate) fn overrule(&self, name: &str, value: &str) -> Option<&'a str> {
+        Setting::retention(name)?.overrule(value, self.settings.shared_retention.get(name)?)
     }
 
     /// Like [`Self::values`], but with a config of its own, this broker deletes only the records that both that config
     /// and the cluster's value delete.
     fn topic_values(&self, names: &[&'static str]) -> Vec<Layered<'a>> {
-        let limit = |own: Layered<'a>| match self.shared(own.name) {
-            Some((setting, shared))
-                if own.source == Source::DynamicBroker && self.deletes_early(own.name, own.value) =>
-            {
-                // `compact` and `delete` each delete records that the other keeps, which leaves the empty policy.
-                setting.deletes_earlier(shared, own.value).then_some(Layered { value: "", ..own })
-            }
+        let limit = |own: Layered<'a>| match self.overrule(own.name, own.value) {
+            // The layers below have the cluster's value, but not the empty policy.
+            Some(value) if own.source == Source::DynamicBroker => value.is_empty().then_some(Layered { value, ..own }),
             _ => Some(own),
         };
         self.values(names).into_iter().filter_map(limit).collect()

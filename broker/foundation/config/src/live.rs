@@ -178,7 +178,7 @@ impl LiveConfig {
         warn_about_ignored_keys(&self.dynamic(), &dynamic);
         let settings = self.current.read().settings.clone();
         let layers = Layers { settings: &settings, dynamic: &dynamic };
-        for (key, value) in dynamic.broker.iter().filter(|(key, value)| layers.deletes_early(key, value)) {
+        for (key, value) in dynamic.broker.iter().filter(|(key, value)| layers.overrule(key, value).is_some()) {
             tracing::warn!(
                 "this broker's dynamic config {key}={value} differs from the cluster's value, so the broker deletes \
                  only the records that both delete. Set it for the whole cluster, or for single topics"

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use goatq_controller::Controller;
 use goatq_metadata::SubmitError;
-use goatq_metadata::decide::settings::{FileSettings, RETENTION, Role, SETTINGS};
+use goatq_metadata::decide::settings::{FileSettings, Role, SETTINGS, Setting};
 use goatq_runtime::backoff::ExponentialBackoff;
 use tokio::time::sleep;
 
@@ -80,9 +80,8 @@ impl Reporter {
             };
             let applies = (has_role || self.file.contains_key(key)) && setting.dynamic(&image).is_none();
             (applies && own != stored).then(|| {
-                let is_retention = RETENTION.iter().any(|it| it.key == key);
-                let meanwhile = if is_retention {
-                    " Until then, a value in a broker's file applies on that broker if it deletes no record earlier."
+                let meanwhile = if Setting::retention(key).is_some() {
+                    " Until then, a broker with the line in its file deletes only the records that both values delete."
                 } else {
                     ""
                 };

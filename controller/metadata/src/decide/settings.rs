@@ -106,6 +106,11 @@ pub const SETTINGS: [Setting; 6] =
     [MIN_ISR, DURABILITY, UNCLEAN_ELECTION, RETENTION_MS, RETENTION_BYTES, CLEANUP_POLICY];
 
 impl Setting {
+    /// Returns the one of [`RETENTION`] with this key.
+    pub fn retention(key: &str) -> Option<Self> {
+        RETENTION.into_iter().find(|setting| setting.key == key)
+    }
+
     /// Returns the value that replaces those of the nodes' files.
     pub fn stored(self, image: &MetadataImage) -> Option<&str> {
         image.annotations().get(CLUSTER_SETTINGS.row.name, self.key)
@@ -128,16 +133,23 @@ impl Setting {
     }
 
     /// Whether a value of one of [`RETENTION`] deletes any record earlier than `other` does.
-    pub fn deletes_earlier(self, value: &str, other: &str) -> bool {
+    pub(super) fn deletes_earlier(self, value: &str, other: &str) -> bool {
         if self.key == CLEANUP_POLICY.key {
             return ["compact", "delete"].iter().any(|policy| value.contains(policy) && !other.contains(policy));
         }
         (self.safety)(value) < (self.safety)(other)
     }
 
+    /// Returns what replaces a broker's `own` value of one of [`RETENTION`], so that the broker deletes only the
+    /// records that both values delete. Returns `None` if its own value does that.
+    pub fn overrule<'a>(self, own: &str, shared: &'a str) -> Option<&'a str> {
+        // `compact` and `delete` each delete records that the other keeps, which leaves the empty policy.
+        self.deletes_earlier(own, shared).then(|| if self.deletes_earlier(shared, own) { "" } else { shared })
+    }
+
     /// Whether `value` is the default of one of [`RETENTION`], and deletes records that the stored value keeps.
     fn default_would_delete(self, image: &MetadataImage, value: &str) -> bool {
-        RETENTION.iter().any(|setting| setting.key == self.key)
+        Self::retention(self.key).is_some()
             && value == self.default
             && self.stored(image).is_some_and(|stored| self.deletes_earlier(value, stored))
     }

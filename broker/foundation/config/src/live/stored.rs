@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use goatq_metadata::decide::settings::{self, DURABILITY, FileSettings, RETENTION, SETTINGS, STATE_MIN_ISRS, UNSET};
+use goatq_metadata::decide::settings::{
+    self, DURABILITY, FileSettings, RETENTION, SETTINGS, STATE_MIN_ISRS, Setting, UNSET,
+};
 use goatq_metadata::image::{ConfigResource, MetadataImage};
 
 use super::LiveConfig;
@@ -49,22 +51,24 @@ impl LiveConfig {
         Some(Vec::from_iter(["compact", "delete"].into_iter().filter(|policy| value.contains(policy))).join(","))
     }
 
-    /// Returns whether this broker's file sets one of [`RETENTION`] to a value that deletes no earlier than the stored
-    /// one. Such a value applies at once, so an operator can save records that are about to expire.
-    fn keeps_longer(&self, key: &str, stored: &str) -> bool {
-        let Some(setting) = RETENTION.into_iter().find(|setting| setting.key == key) else { return false };
+    /// Returns what replaces this node's static value, if anything. The records that a file's line of [`RETENTION`]
+    /// keeps are kept at once, so an operator can save those that are about to expire.
+    fn overrule<'a>(&self, key: &str, stored: &'a str) -> Option<&'a str> {
         let synonyms = topic_key(key).map(|key| table::topic_synonyms(key.name)).unwrap_or_default();
-        synonyms.iter().any(|(name, _)| self.settings.get(name).is_some())
-            && self.own_retention(key).is_some_and(|own| !setting.deletes_earlier(&own, stored))
+        match Setting::retention(key) {
+            Some(setting) if synonyms.iter().any(|(name, _)| self.settings.get(name).is_some()) => {
+                self.own_retention(key).map_or(Some(stored), |own| setting.overrule(&own, stored))
+            }
+            _ => Some(stored),
+        }
     }
 
     /// Returns this broker's dynamic configs that would delete records too early, each with the value that applies.
     pub fn overruled_retention(&self) -> Vec<(&'static str, String)> {
         self.with_layers(|layers| {
-            let overruled = RETENTION
-                .iter()
-                .map(|setting| setting.key)
-                .filter(|key| layers.dynamic.broker.get(*key).is_some_and(|value| layers.deletes_early(key, value)));
+            let overruled = RETENTION.iter().map(|setting| setting.key).filter(|key| {
+                layers.dynamic.broker.get(*key).is_some_and(|value| layers.overrule(key, value).is_some())
+            });
             overruled.filter_map(|key| Some((key, layers.topic_default(topic_key(key)?)?.into_owned()))).collect()
         })
     }
@@ -91,8 +95,8 @@ impl LiveConfig {
             let must_sync = setting.key == DURABILITY.key && [UNSET, "fsync"].contains(&own);
             if stored == UNSET {
                 settings.remove(setting.key);
-            } else if stored != own && !must_sync && !self.keeps_longer(setting.key, stored) {
-                settings.stored.insert(setting.key, stored.to_owned());
+            } else if stored != own && !must_sync {
+                settings.stored.extend(self.overrule(setting.key, stored).map(|value| (setting.key, value.to_owned())));
             }
         }
         for setting in RETENTION.into_iter().filter(|setting| setting.stored(image).is_some()) {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use goatq_config::table::topic_synonyms;
-use goatq_metadata::decide::settings::{FileSettings, RETENTION, Role, SETTINGS, Setting};
+use goatq_metadata::decide::settings::{FileSettings, Role, SETTINGS, Setting};
 
 use super::{Finding, Severity};
 use crate::configs::{ConfigEntry, topic_default};
@@ -41,8 +41,8 @@ pub(super) struct Nodes {
 
 impl Nodes {
     pub(super) fn findings(&self) -> Vec<Finding> {
-        let is_retention = |setting: &Setting| RETENTION.iter().any(|it| it.key == setting.key);
-        let settings = SETTINGS.into_iter().filter(|it| !is_retention(it)).filter_map(|it| self.check_setting(it));
+        let others = SETTINGS.into_iter().filter(|it| Setting::retention(it.key).is_none());
+        let settings = others.filter_map(|it| self.check_setting(it));
         settings.chain(TOPIC_KEYS.into_iter().filter_map(|key| self.check_topic_default(key))).collect()
     }
 
@@ -50,7 +50,7 @@ impl Nodes {
         let synonyms = topic_synonyms(topic_key);
         let values = self.configs.iter().filter_map(|(id, entries)| Some((*id, topic_default(entries, synonyms)?)));
         let key = synonyms.first()?.0;
-        let shared = RETENTION.into_iter().find(|it| it.key == key && self.format_level >= it.gate.level());
+        let shared = Setting::retention(key).filter(|it| self.format_level >= it.gate.level());
         let is_hidden = self.configs.iter().flat_map(|(_, all)| all).any(|it| it.name == key && it.source == "cluster");
         if shared.is_some() && !is_hidden {
             let files = self.files.iter().filter(|(id, _)| self.brokers.contains(id));
