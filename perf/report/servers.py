@@ -245,6 +245,8 @@ class Goatq(Broker):
     def define(self, settings: Settings) -> Cluster:
         if self.memory_mib:
             confined.limit_memory(self.start_in_cgroup("memory"), self.memory_mib * self.size)
+        # Some loads put all leaders on one node, and the default mode would move them during a run.
+        settings = {"balancer.mode": "repair", **settings}
         settings = settings if self.has_metrics else {**settings, "http.listener": ""}
         return Cluster(self.directory, settings, ids=range(self.size), binary=str(self.program))
 
